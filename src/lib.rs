@@ -27,7 +27,7 @@ pub mod reconfiguration;
 pub mod replication;
 
 pub mod blob;
-pub mod directory;
+pub mod registry;
 
 pub mod catalog;
 pub mod topology;

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate::catalog::{NewObject, WriteCondition};
 use quorate::codec::Crc32c;
-use quorate::directory::{CreateBucket, OwnerId};
 use quorate::env::{TaskHandle, Tasks, TokioTasks};
+use quorate::registry::{CreateBucket, OwnerId};
 use quorate::replication::{Level, OperatorCommand};
 use quorate::store::{
     Batch, Disk, DiskChangeError, DiskCondition, DiskDirectories, Disks, DisksDependencies,

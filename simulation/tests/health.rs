@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use quorate::admin::{ClusterStatus, HealthLevel};
 use quorate::blob::Availability;
-use quorate::catalog::{CatalogError, CollectionSettings, NewObject, WriteCondition};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::catalog::{CatalogError, GcSettings, NewObject, WriteCondition};
 use quorate::node::Node;
 use quorate::object_health::{Evidence, ListCursor, ListQuery};
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{Key, NodeId};
@@ -83,7 +83,7 @@ impl Lab {
             partitions: 16,
             code: setup.code.map(|code| code.parse().unwrap()),
             // Unreferenced extents remain for the whole test, as they do for hours in production.
-            collection: CollectionSettings::default(),
+            collection: GcSettings::default(),
             ..ClusterOptions::default()
         };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();

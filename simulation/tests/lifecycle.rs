@@ -10,19 +10,19 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use quorate::catalog::{
-    Catalog, CatalogError, CollectionSettings, Deletion, ListObjects, ListUploads, NamedPart,
-    NewObject, ObjectHead, ObjectLock, VersionId, WriteCondition,
-};
-use quorate::directory::settings::lifecycle::{
-    Expiration, LifecycleFilter, Transition, TransitionTime,
-};
-use quorate::directory::settings::{
-    LifecycleRule, Quota, SettingsChange, SmallObjects, StorageClass,
-};
-use quorate::directory::{
-    BucketRecord, CreateBucket, OwnerId, Retention, RetentionMode, Versioning,
+    Catalog, CatalogError, CompletedPart, DeletionRequest, GcSettings, ListObjects, ListUploads,
+    NewObject, ObjectLock, ObjectRecord, VersionId, WriteCondition,
 };
 use quorate::env::UnixMillis;
+use quorate::registry::settings::lifecycle::{
+    Expiration, LifecycleFilter, Transition, TransitionTime,
+};
+use quorate::registry::settings::{
+    LifecycleRule, Quota, SettingsChange, SmallObjectRule, StorageClass,
+};
+use quorate::registry::{
+    BucketRecord, CreateBucket, OwnerId, Retention, RetentionMode, Versioning,
+};
 use quorate::replication::Level;
 use quorate::types::{Key, NodeId};
 use quorate_simulation::body::ReadyBody;
@@ -67,7 +67,7 @@ impl Lab {
     }
 
     async fn set_rules(&self, rules: Vec<LifecycleRule>) {
-        let change = SettingsChange::Lifecycle(rules, SmallObjects::default());
+        let change = SettingsChange::Lifecycle(rules, SmallObjectRule::default());
         self.catalog(2).directory().change_settings(&self.bucket, change).await.unwrap();
     }
 
@@ -122,7 +122,7 @@ fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(L
     let run = async move {
         let world = World::new(Seed(seed), WorldOptions::default());
         let usual = ClusterOptions::default();
-        let collection = CollectionSettings { lifecycle_day: DAY, ..usual.collection };
+        let collection = GcSettings { lifecycle_day: DAY, ..usual.collection };
         let options = ClusterOptions { nodes, collection, ..usual };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
@@ -185,7 +185,7 @@ fn a_node_whose_clock_is_ahead_judges_no_retention_to_be_over() {
         lab.put_ahead(1);
         lab.until(Duration::from_secs(100)).await;
 
-        let deletion = Deletion { version, ..Deletion::default() };
+        let deletion = DeletionRequest { version, ..DeletionRequest::default() };
         let ahead = lab.catalog(1).delete_object(&lab.bucket, &key("k"), deletion.clone()).await;
         let right = lab.catalog(2).delete_object(&lab.bucket, &key("k"), deletion).await;
         assert!(matches!(ahead, Err(CatalogError::Locked)), "{ahead:?}");
@@ -197,7 +197,7 @@ fn a_node_whose_clock_is_ahead_judges_no_retention_to_be_over() {
 fn a_node_that_just_started_with_a_clock_ahead_judges_no_retention_to_be_over() {
     with_bucket(8, 3, |lab| async move {
         let (lab, version) = lab.with_retained("k").await;
-        let deletion = Deletion { version, ..Deletion::default() };
+        let deletion = DeletionRequest { version, ..DeletionRequest::default() };
 
         lab.cluster.crash(Lab::id(1));
         lab.put_ahead(1);
@@ -259,7 +259,7 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
         let mut body = ReadyBody::new(vec![7; 30_000]);
         let part =
             once_ahead.uploads().put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
-        let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+        let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         let made = right.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
         lab.put("k", NewObject::default()).await;
         // Replicas advance their fence with a lag of one hour. After this wait, all timestamps are
@@ -344,14 +344,14 @@ fn large() -> Vec<u8> {
 }
 
 impl Lab {
-    async fn put_large(&self) -> ObjectHead {
+    async fn put_large(&self) -> ObjectRecord {
         let (catalog, mut body) = (self.catalog(2), ReadyBody::new(large()));
         let (new, always) = (NewObject::default(), WriteCondition::Always);
         let put = catalog.put_object(&self.bucket, key("large"), new, always, &mut body);
         Box::pin(put).await.unwrap().head
     }
 
-    async fn read_large(&self, version: Option<VersionId>) -> ObjectHead {
+    async fn read_large(&self, version: Option<VersionId>) -> ObjectRecord {
         let reader =
             self.catalog(2).get_object(&self.bucket, &key("large"), version).await.unwrap();
         let pieces: Vec<_> = reader.read(0..reader.head.size).collect().await;
@@ -427,7 +427,8 @@ fn a_full_bucket_takes_no_more_through_any_node_until_something_is_deleted() {
             let refused = put(node).await;
             assert!(matches!(refused, Err(CatalogError::QuotaExceeded { .. })), "{refused:?}");
         }
-        let gone = lab.catalog(1).delete_object(&lab.bucket, &key("00"), Deletion::default()).await;
+        let gone =
+            lab.catalog(1).delete_object(&lab.bucket, &key("00"), DeletionRequest::default()).await;
         gone.unwrap();
         put(3).await.unwrap();
         assert!(put(2).await.is_err());

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, KvBase, KvRead, KvWritten};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::catalog::{CatalogError, KvBase, KvRead, KvWriteReceipt};
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::{Level, RepairSettings};
 use quorate::store::Family;
 use quorate::types::Key;
@@ -71,7 +71,7 @@ impl Lab {
         via: u8,
         (level, base): (Level, KvBase),
         value: Bytes,
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         self.node(via).catalog.kv().put(&self.bucket, &self.key, (level, base), value).await
     }
 

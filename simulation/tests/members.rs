@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::blob::UpkeepSettings;
+use quorate::blob::BlobRepairSettings;
 use quorate::catalog::{CatalogError, NewObject, WriteCondition};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::ring::{Partition, PartitionCount};
 use quorate::store::Family;
@@ -238,8 +238,10 @@ fn a_cluster_of_one_grows_to_three() {
 fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
     simulate(async {
         // With this rate limit, fetching extents takes longer than copying the rows.
-        let upkeep =
-            UpkeepSettings { fetch_rate: Some(ByteCount::kib(4)), ..UpkeepSettings::default() };
+        let upkeep = BlobRepairSettings {
+            fetch_rate: Some(ByteCount::kib(4)),
+            ..BlobRepairSettings::default()
+        };
         let lab = Lab::with(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1).await;
         for number in 0..40 {
             lab.put(1, number).await;

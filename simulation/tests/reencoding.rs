@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use quorate::blob::UpkeepSettings;
-use quorate::catalog::{CatalogError, Deletion, NewObject, WriteCondition};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::blob::BlobRepairSettings;
+use quorate::catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{ByteCount, Key};
@@ -46,7 +46,7 @@ impl Lab {
     async fn start(seed: u64) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         // The rate limit leaves several seconds between copying an extent and updating its record.
-        let upkeep = UpkeepSettings { fetch_rate: Some(ByteCount::kib(256)), ..<_>::default() };
+        let upkeep = BlobRepairSettings { fetch_rate: Some(ByteCount::kib(256)), ..<_>::default() };
         let code = "2+2".parse().ok();
         let options =
             ClusterOptions { nodes: NODES, partitions: 16, code, upkeep, ..<_>::default() };
@@ -94,9 +94,13 @@ impl Lab {
                     let put = catalog.put_object(&bucket, key(number), object, always, &mut body);
                     Box::pin(put).await.map(drop)
                 }
-                None => Box::pin(catalog.delete_object(&bucket, &key(number), Deletion::default()))
-                    .await
-                    .map(drop),
+                None => Box::pin(catalog.delete_object(
+                    &bucket,
+                    &key(number),
+                    DeletionRequest::default(),
+                ))
+                .await
+                .map(drop),
             };
             let Err(error) = written else { break };
             assert!(attempt < 60, "{level}/{number}: {error}");

@@ -12,14 +12,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join;
 use quorate::catalog::{
-    BodyError, BodySource, CatalogError, Deletion, KvBase, KvScan, NewObject, VerifiedBody,
+    BodyError, BodySource, CatalogError, DeletionRequest, KvBase, KvScan, NewObject, VerifiedBody,
     WriteCondition,
 };
 use quorate::causality::HybridTime;
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::env::{deadline_in, timeout_at};
 use quorate::merkle::Leaf;
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::{
     Inventory, Level, OperatorCommand, RedundancySummary, RepairSettings, ReplicationError, RowKey,
     RowWrite, TableId, WritePurpose, leaf_key,
@@ -137,7 +137,11 @@ impl Lab {
 
     async fn delete(&self, via: u8, number: u32) {
         let (catalog, bucket) = (self.node(via).catalog.clone(), self.bucket(via));
-        while catalog.delete_object(&bucket, &key(number), Deletion::default()).await.is_err() {
+        while catalog
+            .delete_object(&bucket, &key(number), DeletionRequest::default())
+            .await
+            .is_err()
+        {
             self.sleep(1).await;
         }
     }

@@ -12,14 +12,14 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use quorate::catalog::{
-    CatalogError, Deletion, LegalHold, ListVersions, ListedVersion, NewObject, ObjectLock,
+    CatalogError, DeletionRequest, LegalHold, ListVersions, ListedVersion, NewObject, ObjectLock,
     ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
-use quorate::directory::settings::Tags;
-use quorate::directory::settings::lifecycle::Rank;
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate::env::UnixMillis;
 use quorate::node::Node;
+use quorate::registry::settings::Tags;
+use quorate::registry::settings::lifecycle::VersionPosition;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate::replication::Level;
 use quorate::types::{Key, NodeId};
 use quorate_simulation::body::ReadyBody;
@@ -69,7 +69,7 @@ impl Rig {
 
     async fn delete(&self, node: usize, name: &str, id: VersionId) -> Result<(), CatalogError> {
         let node = self.node(node);
-        let deletion = Deletion { version: Some(id), ..Deletion::default() };
+        let deletion = DeletionRequest { version: Some(id), ..DeletionRequest::default() };
         node.catalog.delete_object(&self.bucket, &key(name), deletion).await.map(drop)
     }
 
@@ -216,8 +216,10 @@ fn the_newest_version_that_is_left_becomes_current() {
             ids.push(rig.put(0, "k", SIZES[number % 3] + number).await.unwrap());
         }
         let catalog = rig.node(0).catalog.clone();
-        let marker =
-            catalog.delete_object(&rig.bucket, &key("k"), Deletion::default()).await.unwrap();
+        let marker = catalog
+            .delete_object(&rig.bucket, &key("k"), DeletionRequest::default())
+            .await
+            .unwrap();
         assert!(marker.is_marker);
         assert_eq!(rig.size(1, "k", None).await, None);
 
@@ -405,8 +407,10 @@ fn versions_are_deleted_where_no_disk_takes_new_bodies() {
             "the older version must be current again"
         );
         let catalog = rig.node(0).catalog.clone();
-        let marked =
-            catalog.delete_object(&rig.bucket, &key("k"), Deletion::default()).await.unwrap();
+        let marked = catalog
+            .delete_object(&rig.bucket, &key("k"), DeletionRequest::default())
+            .await
+            .unwrap();
         assert!(marked.is_marker);
         assert_eq!(rig.size(2, "k", None).await, None);
         assert_eq!(rig.size(2, "k", Some(first)).await, Some(100));
@@ -472,12 +476,12 @@ fn a_lifecycle_rule_ends_only_what_stands_as_it_stood_when_it_was_judged() {
             catalog.delete_object(&rig.bucket, &key(name), expiry).await
         };
         let failed = |removed| matches!(removed, Err(CatalogError::ConditionFailed));
-        let old = Rank::Noncurrent { since: UnixMillis(0), newer: 0 };
+        let old = VersionPosition::Noncurrent { since: UnixMillis(0), newer: 0 };
 
         // Case 1: a noncurrent version becomes current again.
         rig.put(0, "restored", SIZES[2]).await.unwrap();
         let marker = catalog
-            .delete_object(&rig.bucket, &key("restored"), Deletion::default())
+            .delete_object(&rig.bucket, &key("restored"), DeletionRequest::default())
             .await
             .unwrap();
         let [_, below] = &rig.versions(1).await[..] else {
@@ -492,20 +496,20 @@ fn a_lifecycle_rule_ends_only_what_stands_as_it_stood_when_it_was_judged() {
 
         // Case 2: a new object has the same `null` version ID as the delete marker.
         catalog.directory().set_versioning(&rig.bucket, Versioning::Suspended).await.unwrap();
-        catalog.delete_object(&rig.bucket, &key("anew"), Deletion::default()).await.unwrap();
+        catalog.delete_object(&rig.bucket, &key("anew"), DeletionRequest::default()).await.unwrap();
         let marker = &rig.versions(1).await[0];
         assert!(marker.is_marker && marker.id == VersionId::Null);
         assert_eq!(rig.put(1, "anew", 100).await.unwrap(), VersionId::Null);
-        assert!(failed(expire("anew", marker, Rank::LoneMarker).await));
+        assert!(failed(expire("anew", marker, VersionPosition::LoneMarker).await));
         assert_eq!(rig.size(2, "anew", None).await, Some(100));
 
         // Case 3: a delete marker first hides a version and later does not.
         catalog.directory().set_versioning(&rig.bucket, Versioning::Enabled).await.unwrap();
-        catalog.delete_object(&rig.bucket, &key("anew"), Deletion::default()).await.unwrap();
+        catalog.delete_object(&rig.bucket, &key("anew"), DeletionRequest::default()).await.unwrap();
         let [marker, ..] = &rig.versions(1).await[..] else { panic!("expected a delete marker") };
-        assert!(failed(expire("anew", marker, Rank::LoneMarker).await));
+        assert!(failed(expire("anew", marker, VersionPosition::LoneMarker).await));
         rig.delete(0, "anew", VersionId::Null).await.unwrap();
-        expire("anew", marker, Rank::LoneMarker).await.unwrap();
+        expire("anew", marker, VersionPosition::LoneMarker).await.unwrap();
         assert_eq!(rig.check_listing().await.len(), 1);
     });
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::directory::settings::{Amount, KvMode, OpenUploads, Quota, Right, StorageClass};
+use crate::registry::settings::{KvMode, OpenUploads, Quota, Right, StorageAmount, StorageClass};
 use crate::replication::Level;
 use crate::types::{BucketId, ClusterId, Code};
 
@@ -183,14 +183,14 @@ pub struct BucketInfo {
     pub quota: Quota,
     /// The bucket's current usage; `null` in bucket lists.
     #[serde(default)]
-    pub holds: Option<Amount>,
+    pub holds: Option<StorageAmount>,
     /// The open multipart uploads, whose bytes count towards quotas in addition to `holds`; `null`
     /// in bucket lists.
     #[serde(default)]
     pub open_uploads: Option<OpenUploads>,
     /// The data that remains to be re-encoded; `null` in bucket lists.
     #[serde(default)]
-    pub to_reencode: Option<Amount>,
+    pub to_reencode: Option<StorageAmount>,
     /// The permissions granted to credentials other than the bucket owner's.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Dependents, KeyGeneration};
-use crate::directory::KeyName;
+use crate::registry::KeyName;
 
 /// The body of `POST /v1/encryption`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
-use crate::directory::SecretState;
+use crate::registry::SecretState;
 
 use super::control::ClusterControl;
 use super::error::{AdminError, ErrorKind};

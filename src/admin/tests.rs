@@ -18,7 +18,7 @@ use super::{
     RepairReport, RepairRequest, RewrapReport, RewrapRequest, RingReport, SetBucketRequest,
     SetKeyRequest, WithoutQuorum, WorkersReport, routes,
 };
-use crate::directory::settings::{KvMode, Quota, StorageClass};
+use crate::registry::settings::{KvMode, Quota, StorageClass};
 use crate::replication::Level;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, StagedInfo, Transfers};
 use crate::types::{BucketId, ClusterId, NodeId};

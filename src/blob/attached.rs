@@ -22,23 +22,23 @@ use crate::types::{ExtentId, NodeId};
 
 use super::context::BlobContext;
 use super::error::BlobError;
-use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, SHARE};
-use super::lane::{LaneError, lane_result, too_few};
+use super::extent::{BlobWriteParams, CHUNK_BYTES, ExtentRecord, ExtentRef, LOCAL_SLOT};
+use super::lane::{LaneError, lane_result, quorum_error};
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long a replica may be silent before a fallback node takes its place.
-const SILENT_MAX: Duration = Duration::from_millis(500);
+const FALLBACK_DELAY: Duration = Duration::from_millis(500);
 
 /// An attached body that is being sent to its replicas.
-struct SmallBody {
+struct AttachedBody {
     context: Arc<BlobContext>,
     id: ExtentId,
-    bytes: NewBytes,
+    bytes: BlobWriteParams,
     body: Bytes,
     checksums: Vec<Crc32c>,
 }
 
-impl Payload for SmallBody {
+impl Payload for AttachedBody {
     type Remark = LaneError;
 
     const HEARS_ALL: bool = false;
@@ -46,33 +46,33 @@ impl Payload for SmallBody {
     fn bring(
         &self,
         node: NodeId,
-        instead_of: Option<NodeId>,
+        hinted_for: Option<NodeId>,
     ) -> BoxFuture<'static, WriteResponse<LaneError>> {
         let (length, routing) = (self.body.len() as u64, &self.bytes.object.routing);
         let record = self.context.record(length, routing, &self.bytes);
-        let record = encode_format(&ExtentRecord { hinted_for: instead_of, ..record });
+        let record = encode_format(&ExtentRecord { hinted_for, ..record });
         let (context, extent, body) = (Arc::clone(&self.context), self.id, self.body.clone());
         let checksums = self.checksums.clone();
         async move {
-            let kept = match record {
+            let stored = match record {
                 Err(error) => Err(LaneError::Failed(error.to_string())),
-                Ok(record) if node == context.me() => {
-                    keep_whole(&context, extent, &checksums, &body, record.into()).await
+                Ok(record) if node == context.local_node() => {
+                    store_attached(&context, extent, &checksums, &body, record.into()).await
                 }
                 Ok(record) => {
                     let record = record.into();
                     let request = BlobRequest::PutWhole { extent, checksums, record };
-                    send_whole(&context, node, request, body).await
+                    send_attached(&context, node, request, body).await
                 }
             };
-            let answer = match &kept {
+            let outcome = match &stored {
                 Ok(()) => WriteAnswer::Durable,
                 Err(LaneError::Full(_)) => WriteAnswer::NotDone,
                 // The node may have stored the body. Its row then stays live until garbage
                 // collection identifies it as an orphan.
                 Err(LaneError::Failed(_)) => WriteAnswer::Uncertain,
             };
-            WriteResponse { node, answer, remark: kept.err() }
+            WriteResponse { node, answer: outcome, remark: stored.err() }
         }
         .boxed()
     }
@@ -84,32 +84,32 @@ impl Payload for SmallBody {
 /// Returns an error if fewer replicas stored the body than the consistency level requires.
 pub(super) async fn put_attached(
     context: &Arc<BlobContext>,
-    late: &Arc<Semaphore>,
-    bytes: NewBytes,
+    late_permits: &Arc<Semaphore>,
+    bytes: BlobWriteParams,
     body: Bytes,
 ) -> Result<ExtentRef, BlobError> {
     let plan = context.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
     let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
     let length = body.len() as u64;
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
-    let body = SmallBody { context: Arc::clone(context), id, bytes, body, checksums };
-    let mut spreading = Fanout::begin(&context.coordinator, &plan, body, SILENT_MAX);
-    if !is_planted(Mutation::HeadBeforeBytes) && !spreading.reached().await {
-        let refused = spreading.refused();
-        let errors = refused
+    let body = AttachedBody { context: Arc::clone(context), id, bytes, body, checksums };
+    let mut write = Fanout::begin(&context.coordinator, &plan, body, FALLBACK_DELAY);
+    if !is_planted(Mutation::HeadBeforeBytes) && !write.reached().await {
+        let failure = write.refused();
+        let errors = failure
             .answers
             .into_iter()
             .filter_map(|answer| Some((answer.node, answer.remark?.into())))
             .collect();
-        return Err(too_few(context, &plan, plan.writes(), errors));
+        return Err(quorum_error(context, &plan, plan.writes(), errors));
     }
-    // Each pending message to a slow replica retains the whole body, so `late` limits the number of
+    // Each pending message to a slow replica retains the whole body, so `late_permits` limits the number of
     // such writes.
-    spreading.go_on_behind(late);
+    write.go_on_behind(late_permits);
     Ok(ExtentRef { id, length, code: None })
 }
 
-pub(super) async fn keep_whole(
+pub(super) async fn store_attached(
     context: &BlobContext,
     extent: ExtentId,
     checksums: &[Crc32c],
@@ -124,10 +124,10 @@ pub(super) async fn keep_whole(
             (*crc, body.slice(start..body.len().min(start + CHUNK_BYTES)))
         })
         .collect();
-    Ok(context.segments.put_whole(extent, SHARE, chunks, record).await?)
+    Ok(context.segments.put_whole(extent, LOCAL_SLOT, chunks, record).await?)
 }
 
-async fn send_whole(
+async fn send_attached(
     context: &BlobContext,
     node: NodeId,
     request: BlobRequest,
@@ -138,11 +138,11 @@ async fn send_whole(
     let site = context.coordinator.site();
     let deadline = deadline_in(&*site.clock, STALL_MAX * 2);
     let message = Message { body: header.into(), attachment: body };
-    let answer = context
+    let response = context
         .coordinator
         .transport()
         .call(node, BLOB_SERVICE, message, deadline)
         .await
         .map_err(|error| failed(error.to_string()))?;
-    lane_result(&answer.body)
+    lane_result(&response.body)
 }

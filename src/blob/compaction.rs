@@ -19,20 +19,20 @@ use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
 
 /// Polling interval while no segment needs compaction.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum copy rate.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Disk usage in percent at which compaction switches to `DEAD_PERCENT_TIGHT`.
-const TIGHT_PERCENT: u64 = 85;
+/// Disk usage in percent at which compaction switches to `LOW_SPACE_DEAD_PERCENT`.
+const LOW_SPACE_PERCENT: u64 = 85;
 
-/// The threshold that replaces `TIGHT_PERCENT` while any node is full, because a small disk rejects
+/// The threshold that replaces `LOW_SPACE_PERCENT` while any node is full, because a small disk rejects
 /// large objects much earlier.
 const URGENT_PERCENT: u64 = 50;
 
 /// Minimum percentage of dead bytes for compacting a segment when space is low.
-const DEAD_PERCENT_TIGHT: u8 = 15;
+const LOW_SPACE_DEAD_PERCENT: u8 = 15;
 
 /// The worker state that schedules compaction of this node's segment logs.
 pub(super) struct Compactor {
@@ -53,10 +53,10 @@ impl Compactor {
 
     /// Runs one compaction step on each disk.
     async fn compact_next(&self) -> Option<NextStep> {
-        let (mut pause, mut outcome) = (LOOK_AGAIN, Ok(()));
+        let (mut pause, mut outcome) = (IDLE_INTERVAL, Ok(()));
         for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
-                Ok(wanted) => pause = pause.min(wanted),
+                Ok(delay) => pause = pause.min(delay),
                 // One stopped disk does not end compaction on the other disks.
                 Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
                 Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
@@ -76,17 +76,17 @@ impl Compactor {
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
-        if used >= TIGHT_PERCENT
+        if used >= LOW_SPACE_PERCENT
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
-            limits.dead_percent_min = DEAD_PERCENT_TIGHT;
+            limits.dead_percent_min = LOW_SPACE_DEAD_PERCENT;
         }
         let report = log.compact(limits).await?;
         for (extent, _) in &report.damaged {
-            self.registrar.doubt(*extent);
+            self.registrar.report_corrupt(*extent);
         }
         match report.step {
-            CompactionStep::Idle | CompactionStep::Kept => Ok(LOOK_AGAIN),
+            CompactionStep::Idle | CompactionStep::Kept => Ok(IDLE_INTERVAL),
             CompactionStep::Copied | CompactionStep::Removed => {
                 tracing::info!(?report, "compacted segments");
                 Ok(self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND))
@@ -102,9 +102,9 @@ impl Compactor {
 pub(super) async fn node_used_percent(context: &BlobContext) -> Result<u64, StoreError> {
     let segments = context.segments.clone();
     let space = blocking(&context.coordinator.site().tasks, move || segments.space()).await;
-    let of_disks = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
-    let limited = context.segments.capacity_use();
-    Ok(of_disks.max(limited.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))
+    let disk_percent = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
+    let capacity = context.segments.capacity_use();
+    Ok(disk_percent.max(capacity.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))
 }
 
 fn used_percent(space: DiskSpace) -> u64 {

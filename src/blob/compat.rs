@@ -15,7 +15,7 @@ use crate::types::{ByteCount, ExtentId, NodeId};
 use super::availability::ExtentHealth;
 use super::error::BlobError;
 use super::extent::{ExtentRecord, ExtentRef};
-use super::fetcher::Fetches;
+use super::fetcher::FetchStats;
 use super::probe::{RoutedExtent, Share};
 use super::service::Blobs;
 
@@ -91,7 +91,7 @@ impl Blobs {
 
     #[doc(hidden)]
     #[must_use]
-    pub fn fetches(&self) -> Fetches {
+    pub fn fetches(&self) -> FetchStats {
         self.fetcher().stats()
     }
 

@@ -14,39 +14,39 @@ use crate::store::{Disks, Family};
 use crate::types::{Code, ExtentId, NodeId};
 
 use super::error::BlobError;
-use super::extent::{Coded, ExtentRecord, NewBytes, Origin, SHARE};
-use super::wanted::{ExtentCompanion, record_key};
+use super::extent::{BlobWriteParams, ErasureCoding, ExtentRecord, LOCAL_SLOT, Origin};
+use super::fetch_queue::{ExtentWriteHook, record_key};
 
 /// The dependencies and shared state of the blob components on one node.
 pub(super) struct BlobContext {
     pub(super) coordinator: Coordinator,
     pub(super) segments: Disks,
-    pub(super) companion: Arc<ExtentCompanion>,
+    pub(super) hook: Arc<ExtentWriteHook>,
     /// Queued extents whose last fetch failed, with the reason.
-    pub(super) unfetched: Mutex<BTreeMap<ExtentId, Unfetched>>,
+    pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
     /// Extents that are being written on this node. A concurrent fragment rebuild must be excluded,
     /// because the segment log cannot distinguish two fragments of one extent.
-    arriving: Arc<Mutex<BTreeSet<ExtentId>>>,
+    writes_in_progress: Arc<Mutex<BTreeSet<ExtentId>>>,
 }
 
 /// The reason why a fetch failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unfetched {
+pub(super) enum FetchFailure {
     /// No reachable node had an intact copy.
     Failed,
     /// Every candidate node responded, and none has an intact copy.
-    Nowhere,
+    NoIntactCopy,
 }
 
 /// A guard that marks an extent as being written on this node.
-pub(super) struct Arrival {
+pub(super) struct WriteGuard {
     extent: ExtentId,
-    arriving: Arc<Mutex<BTreeSet<ExtentId>>>,
+    writes_in_progress: Arc<Mutex<BTreeSet<ExtentId>>>,
 }
 
-impl Drop for Arrival {
+impl Drop for WriteGuard {
     fn drop(&mut self) {
-        self.arriving.lock().remove(&self.extent);
+        self.writes_in_progress.lock().remove(&self.extent);
     }
 }
 
@@ -54,18 +54,18 @@ impl BlobContext {
     pub(super) fn new(
         coordinator: Coordinator,
         segments: Disks,
-        companion: Arc<ExtentCompanion>,
+        hook: Arc<ExtentWriteHook>,
     ) -> Self {
         Self {
             coordinator,
             segments,
-            companion,
-            unfetched: Mutex::default(),
-            arriving: Arc::default(),
+            hook,
+            fetch_failures: Mutex::default(),
+            writes_in_progress: Arc::default(),
         }
     }
 
-    pub(super) fn me(&self) -> NodeId {
+    pub(super) fn local_node(&self) -> NodeId {
         self.coordinator.site().node
     }
 
@@ -89,23 +89,24 @@ impl BlobContext {
     }
 
     /// Returns the members of `nodes` that appear to be up, in their original order.
-    pub(super) fn living(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+    pub(super) fn live_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let peers = self.coordinator.peers();
-        let up = |node: &NodeId| *node == self.me() || peers.liveness(*node) == Liveness::Up;
+        let up =
+            |node: &NodeId| *node == self.local_node() || peers.liveness(*node) == Liveness::Up;
         nodes.iter().copied().filter(up).collect()
     }
 
     /// Returns the live fallback nodes and former replicas of an extent that has `n` replicas.
-    pub(super) fn others(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
+    pub(super) fn secondary_sources(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
         let mut list = plan.keepers.fallbacks(n).to_vec();
         // A former replica may hold extents that it has not yet handed off.
         let layout = self.coordinator.layout().ok();
-        let shift = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
-        let former = shift.iter().flat_map(|shift| &shift.leaving).copied();
+        let reassignment = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
+        let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
         let former: Vec<NodeId> =
             former.filter(|node| !plan.keepers.all().contains(node)).collect();
         list.extend(former);
-        self.living(&list)
+        self.live_nodes(&list)
     }
 
     /// Returns whether the target layout has enough storage nodes for all fragments of `code`.
@@ -115,19 +116,24 @@ impl BlobContext {
     }
 
     /// Returns whether this node stores the extent and does not suspect it of corruption.
-    pub(super) fn holds(&self, extent: ExtentId) -> bool {
-        let is_here = matches!(self.segments.find(extent, SHARE), Ok(Some(_)));
-        is_here && !self.companion.is_doubted(extent)
+    pub(super) fn has_extent(&self, extent: ExtentId) -> bool {
+        let is_here = matches!(self.segments.find(extent, LOCAL_SLOT), Ok(Some(_)));
+        is_here && !self.hook.is_suspect(extent)
     }
 
     /// Builds the record for sealing a full replica of a new extent.
-    pub(super) fn record(&self, length: u64, routing: &[u8], bytes: &NewBytes) -> ExtentRecord {
+    pub(super) fn record(
+        &self,
+        length: u64,
+        routing: &[u8],
+        bytes: &BlobWriteParams,
+    ) -> ExtentRecord {
         ExtentRecord {
             length,
             routing: routing.to_vec(),
             n: u8::try_from(bytes.n).unwrap_or(u8::MAX),
             begun: bytes.begun,
-            origin: Some(Origin { writer: self.me(), object: bytes.object.clone() }),
+            origin: Some(Origin { writer: self.local_node(), object: bytes.object.clone() }),
             hinted_for: None,
             coded: None,
             fragment: 0,
@@ -145,16 +151,22 @@ impl BlobContext {
     }
 
     /// Returns the record and coding parameters of this node's fragment of an erasure-coded extent.
-    pub(super) fn own_coded(&self, extent: ExtentId) -> Option<(ExtentRecord, Coded)> {
+    pub(super) fn local_fragment_record(
+        &self,
+        extent: ExtentId,
+    ) -> Option<(ExtentRecord, ErasureCoding)> {
         let record = self.sealed_record(extent).ok()??;
         let coded = record.coded.clone()?;
         Some((record, coded))
     }
 
     /// Marks an extent as being written. Returns `None` if it is already marked.
-    pub(super) fn arrive(&self, extent: ExtentId) -> Option<Arrival> {
-        let is_first = self.arriving.lock().insert(extent);
-        is_first.then(|| Arrival { extent, arriving: Arc::clone(&self.arriving) })
+    pub(super) fn begin_write(&self, extent: ExtentId) -> Option<WriteGuard> {
+        let is_first = self.writes_in_progress.lock().insert(extent);
+        is_first.then(|| WriteGuard {
+            extent,
+            writes_in_progress: Arc::clone(&self.writes_in_progress),
+        })
     }
 
     /// Returns the pause after background work on `bytes`. The pause enforces the given rate and

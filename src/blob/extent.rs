@@ -15,11 +15,11 @@ pub const CHUNK_BYTES: usize = 256 * 1024;
 pub const EXTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Maximum number of chunks read from disk in one call on a blocking thread.
-pub(super) const HOP_CHUNKS: u32 = 4;
+pub(super) const READ_BATCH_CHUNKS: u32 = 4;
 
 /// The fragment number under which the segment log stores this node's part of any extent. The
 /// extent record states whether that part is a full replica or a fragment.
-pub(super) const SHARE: u8 = 0;
+pub(super) const LOCAL_SLOT: u8 = 0;
 
 /// A reference to an extent, as stored in an object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,14 +93,14 @@ pub struct ExtentRecord {
     pub hinted_for: Option<NodeId>,
     /// The coding parameters, or `None` if the extent is replicated.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
-    pub coded: Option<Coded>,
+    pub coded: Option<ErasureCoding>,
     /// The number of the fragment on this node, or 0 for a full replica.
-    #[serde(rename = "f", default, skip_serializing_if = "is_copy")]
+    #[serde(rename = "f", default, skip_serializing_if = "is_full_replica")]
     pub fragment: u8,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
-const fn is_copy(fragment: &u8) -> bool {
+const fn is_full_replica(fragment: &u8) -> bool {
     *fragment == 0
 }
 
@@ -113,7 +113,7 @@ impl ExtentRecord {
 }
 
 /// Returns the number of nodes that store an extent, given its object's replication factor `n`.
-pub(super) fn owners(n: u8, coded: Option<&Coded>) -> u8 {
+pub(super) fn owners(n: u8, coded: Option<&ErasureCoding>) -> u8 {
     coded.map_or(n, |coded| u8::try_from(coded.code.fragments()).unwrap_or(u8::MAX))
 }
 
@@ -124,7 +124,7 @@ impl Format for ExtentRecord {
 
 /// The parameters of a blob write: its object, redundancy and consistency level.
 #[derive(Clone, Debug)]
-pub struct NewBytes {
+pub struct BlobWriteParams {
     /// The object that the data belongs to.
     pub object: ObjectName,
     /// The time at which the object's write started, before any byte was stored.
@@ -154,19 +154,19 @@ pub fn extent_of(row: &RowKey) -> Option<ExtentId> {
 
 /// Returns the number of chunks in an extent of `length` bytes.
 #[must_use]
-pub(super) fn chunks_of(length: u64) -> u32 {
+pub(super) fn chunk_count(length: u64) -> u32 {
     u32::try_from(length.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX)
 }
 
-/// Returns the number of the chunk that contains byte offset `at`.
+/// Returns the number of the chunk that contains byte offset `offset`.
 #[must_use]
-pub(super) fn chunk_at(at: u64) -> u32 {
-    u32::try_from(at / CHUNK_BYTES as u64).unwrap_or(u32::MAX)
+pub(super) fn chunk_at(offset: u64) -> u32 {
+    u32::try_from(offset / CHUNK_BYTES as u64).unwrap_or(u32::MAX)
 }
 
 /// The erasure coding parameters of an extent, which all its fragments share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Coded {
+pub struct ErasureCoding {
     /// The erasure code.
     #[serde(rename = "c")]
     pub code: Code,
@@ -175,7 +175,7 @@ pub struct Coded {
     pub checksums: Bytes,
 }
 
-impl Coded {
+impl ErasureCoding {
     pub(super) fn new(code: Code, checksums: &[Crc32c]) -> Self {
         let checksums = checksums.iter().flat_map(|crc| crc.0.to_le_bytes()).collect();
         Self { code, checksums }
@@ -183,8 +183,8 @@ impl Coded {
 
     /// Returns the checksum of a data chunk.
     pub(super) fn checksum(&self, chunk: u32) -> Option<Crc32c> {
-        let at = usize::try_from(chunk).ok()?.checked_mul(4)?;
-        let mut bytes = self.checksums.get(at..at.checked_add(4)?)?;
+        let offset = usize::try_from(chunk).ok()?.checked_mul(4)?;
+        let mut bytes = self.checksums.get(offset..offset.checked_add(4)?)?;
         Some(Crc32c(bytes.get_u32_le()))
     }
 }

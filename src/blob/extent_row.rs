@@ -11,7 +11,7 @@ use crate::codec::Format;
 use crate::replication::{Record, TableId, Version};
 use crate::types::{ExtentId, NodeId};
 
-use super::extent::{Coded, ExtentRecord, ExtentRef, ObjectName, Origin};
+use super::extent::{ErasureCoding, ExtentRecord, ExtentRef, ObjectName, Origin};
 
 /// Whether an extent should exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub struct ExtentRow {
     pub state: ExtentState,
     /// The coding parameters, or `None` if the extent is replicated.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
-    pub coded: Option<Coded>,
+    pub coded: Option<ErasureCoding>,
 }
 
 impl Format for ExtentRow {
@@ -203,7 +203,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_gone_stays_gone_whatever_comes_later(a in rows(), later in 0_u64..99) {
+        fn tombstone_wins_over_any_later_live_row(a in rows(), later in 0_u64..99) {
             let gone = a.clone().merge(ExtentRow::gone(700_000, 3, None));
 
             let again = gone.merge(ExtentRow::live(&record(1, later)));
@@ -213,17 +213,17 @@ mod tests {
     }
 
     #[test]
-    fn all_owners_derive_the_same_row() {
-        let mut kept_for_another = record(1, 5);
-        kept_for_another.hinted_for = Some(NodeId::from_bytes([9; 16]));
+    fn all_replicas_derive_the_same_row() {
+        let mut hinted = record(1, 5);
+        hinted.hinted_for = Some(NodeId::from_bytes([9; 16]));
 
-        let rows = [ExtentRow::live(&record(1, 5)), ExtentRow::live(&kept_for_another)];
+        let rows = [ExtentRow::live(&record(1, 5)), ExtentRow::live(&hinted)];
 
         assert_eq!(encode_format(&rows[0]).unwrap(), encode_format(&rows[1]).unwrap());
     }
 
     #[test]
-    fn bytes_that_are_fetched_are_sealed_with_the_record_of_those_that_were_lost() {
+    fn fetched_extent_gets_its_original_record() {
         let lost = record(1, 5);
 
         let fetched = ExtentRow::live(&lost).record(&lost.routing);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn an_extent_row_is_read_as_it_was_written() {
+    fn extent_row_round_trips() {
         let row = ExtentRow::live(&record(2, 7));
 
         let stored = encode_format(&row).unwrap();

@@ -40,17 +40,17 @@ use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
 use crate::types::{ByteCount, ExtentId};
 
-use super::coded::FragmentRebuilder;
-use super::context::{BlobContext, Unfetched};
+use super::context::{BlobContext, FetchFailure};
+use super::erasure::FragmentRebuilder;
 use super::error::BlobError;
-use super::extent::{SHARE, chunks_of};
+use super::extent::{LOCAL_SLOT, chunk_count};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::fetch_pace::FetchPace;
+use super::fetch_queue::{FetchEntry, read_queue_page};
+use super::fetch_throttle::FetchThrottle;
 use super::reader::BlobReader;
 use super::registrar::ExtentRegistrar;
-use super::sink::{Placed, Sink};
-use super::stranded::Blocked;
-use super::wanted::{Wanted, queue_from};
+use super::sink::{PlacedExtent, Sink};
+use super::stranded::BlockedOperation;
 
 static MISSING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
@@ -90,16 +90,16 @@ static FAILED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock
 });
 
 /// Maximum number of concurrent fetches.
-const AT_ONCE: usize = 4;
+const CONCURRENT_FETCHES_MAX: usize = 4;
 
 /// Number of queue entries read per scan.
-const PAGE: usize = 256;
+const PAGE_SIZE: usize = 256;
 
 /// Polling interval of the fetch queue.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Delay after a wake-up, which lets new queue entries become durable and in-flight writes arrive.
-const GATHER: Duration = Duration::from_millis(500);
+const BATCH_DELAY: Duration = Duration::from_millis(500);
 
 /// Initial backoff after a failed fetch. It doubles up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
@@ -107,14 +107,14 @@ const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// The backoff at which an extent without any intact copy is logged as a warning. Before that, the
 /// extent has usually just been freed and its tombstone has not arrived yet.
-const OVERDUE: Duration = Duration::from_secs(60);
+const LOSS_WARNING_DELAY: Duration = Duration::from_secs(60);
 
 /// Timeout for fetching one extent.
-const FETCH_MAX: Duration = Duration::from_secs(300);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The retry state of a failed fetch.
 #[derive(Clone, Copy)]
-struct Later {
+struct Backoff {
     at: Monotonic,
     wait: Duration,
     /// The state of the cluster before the fetch failed. The backoff holds only while it is unchanged.
@@ -130,19 +130,19 @@ struct Sources {
 }
 
 /// The retry state of each extent whose fetch failed.
-type Laters = BTreeMap<ExtentId, Later>;
+type Backoffs = BTreeMap<ExtentId, Backoff>;
 
 /// The outcome of one fetch.
-enum Fetched {
+enum FetchOutcome {
     /// The extent is now stored locally or is no longer needed. The value is the byte count for
     /// throttling.
-    Settled(u64),
-    Not(Unfetched),
+    Done(u64),
+    Failed(FetchFailure),
 }
 
 /// Fetch statistics of this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fetches {
+pub struct FetchStats {
     /// Number of extents that the node should store but lacks.
     pub missing: u64,
     /// Bytes fetched since the node started.
@@ -181,77 +181,79 @@ impl ExtentFetcher {
 
     /// Returns the fetch statistics.
     #[must_use]
-    pub fn stats(&self) -> Fetches {
+    pub fn stats(&self) -> FetchStats {
         let missing = u64::try_from(MISSING.get()).unwrap_or(0);
-        Fetches { missing, bytes: FETCHED_BYTES.get() }
+        FetchStats { missing, bytes: FETCHED_BYTES.get() }
     }
 
     /// Returns the minimum time for fetching `bytes` while the cluster is serving clients.
     #[must_use]
     pub fn min_fetch_time(&self, bytes: ByteCount) -> Duration {
-        FetchPace { limit: self.fetch_rate, has_clients: true }.least_time(bytes)
+        FetchThrottle { limit: self.fetch_rate, has_clients: true }.min_duration(bytes)
     }
 
     /// Returns the worker that processes the fetch queue.
     pub(super) fn worker(&self) -> Worker {
-        let step: Step<(Self, Laters)> =
-            |(fetcher, later)| fetcher.fetch_what_is_due(later).map(Some).boxed();
-        let state = (self.clone(), Laters::new());
-        Worker::new("extent fetcher", self.once_something_is_queued(), state, step)
+        let step: Step<(Self, Backoffs)> =
+            |(fetcher, backoffs)| fetcher.run_step(backoffs).map(Some).boxed();
+        let state = (self.clone(), Backoffs::new());
+        Worker::new("extent fetcher", self.when_queued(), state, step)
             .counting("extents", || FETCHED.get())
     }
 
-    fn once_something_is_queued(&self) -> NextStep {
-        NextStep::called(self.context.companion.queued()).within(LOOK_AGAIN).gathering(GATHER)
+    fn when_queued(&self) -> NextStep {
+        NextStep::called(self.context.hook.queued()).within(POLL_INTERVAL).gathering(BATCH_DELAY)
     }
 
-    async fn fetch_what_is_due(&self, later: &mut Laters) -> NextStep {
-        let fetched = self.fetch_queued(&self.context.clock(), later).await;
+    async fn run_step(&self, backoffs: &mut Backoffs) -> NextStep {
+        let fetched = self.fetch_queued(&self.context.clock(), backoffs).await;
         if let Err(error) = &fetched {
             tracing::error!(%error, "failed to process the fetch queue");
         }
-        self.once_something_is_queued().telling(&fetched)
+        self.when_queued().telling(&fetched)
     }
 
     /// Makes one pass over the fetch queue.
     async fn fetch_queued(
         &self,
         clock: &Arc<dyn Clock>,
-        later: &mut Laters,
+        backoffs: &mut Backoffs,
     ) -> Result<(), ReplicationError> {
-        let is_any = self.count_missing().await? > 0;
-        let mut from = is_any.then(Vec::new);
-        let mut seen = BTreeMap::new();
+        let has_queued = self.count_missing().await? > 0;
+        let mut from = has_queued.then(Vec::new);
+        let mut next_backoffs = BTreeMap::new();
         while let Some(start) = from {
             let rows = self.context.coordinator.replica().rows();
-            let page = rows.scan_with(move |meta| queue_from(meta, start, PAGE)).await?;
+            let page = rows.scan_with(move |meta| read_queue_page(meta, start, PAGE_SIZE)).await?;
             let now = clock.monotonic();
             let mut due = Vec::new();
-            for wanted in page.0 {
-                match later.get(&wanted.extent) {
-                    Some(waits) if waits.at > now && waits.sources == self.sources_of(&wanted) => {
-                        seen.insert(wanted.extent, *waits);
+            for entry in page.0 {
+                match backoffs.get(&entry.extent) {
+                    Some(backoff)
+                        if backoff.at > now && backoff.sources == self.sources_of(&entry) =>
+                    {
+                        next_backoffs.insert(entry.extent, *backoff);
                     }
-                    _ => due.push(wanted),
+                    _ => due.push(entry),
                 }
             }
-            self.fetch_all(due, later, &mut seen).await?;
+            self.fetch_all(due, backoffs, &mut next_backoffs).await?;
             from = page.1;
         }
-        if is_any {
+        if has_queued {
             self.count_missing().await?;
         }
-        self.context.unfetched.lock().retain(|extent, _| seen.contains_key(extent));
-        *later = seen;
-        self.rebuilder.settle_fragments().await;
+        self.context.fetch_failures.lock().retain(|extent, _| next_backoffs.contains_key(extent));
+        *backoffs = next_backoffs;
+        self.rebuilder.recheck_unconfirmed().await;
         Ok(())
     }
 
-    fn sources_of(&self, wanted: &Wanted) -> Sources {
+    fn sources_of(&self, entry: &FetchEntry) -> Sources {
         let Ok(layout) = self.context.coordinator.layout() else {
             return Sources { epoch: Epoch::FIRST, live: 0 };
         };
-        let nodes = ReplicaSet::of(&layout, wanted.partition);
+        let nodes = ReplicaSet::of(&layout, entry.partition);
         let is_up = |node| self.context.coordinator.peers().liveness(node) == Liveness::Up;
         let live = nodes.all().iter().fold(0, |bits, node| (bits << 1) | u64::from(is_up(*node)));
         Sources { epoch: nodes.epoch(), live }
@@ -267,27 +269,33 @@ impl ExtentFetcher {
             })?;
             Ok(queued)
         });
-        let unreferenced =
-            i64::try_from(self.context.companion.stranded.unreferenced()).unwrap_or(0);
+        let unreferenced = i64::try_from(self.context.hook.stranded.unreferenced()).unwrap_or(0);
         UNREFERENCED.set(unreferenced);
         counted.await.inspect(|queued: &i64| MISSING.set((*queued - unreferenced).max(0)))
     }
 
-    fn note_settled(&self, extent: ExtentId) {
+    fn record_success(&self, extent: ExtentId) {
         // More extents may have been queued since the last count, so only a new count may set the
         // gauge to zero.
         MISSING.set((MISSING.get() - 1).max(1));
-        self.context.unfetched.lock().remove(&extent);
+        self.context.fetch_failures.lock().remove(&extent);
     }
 
     /// Records a failed fetch whose previous backoff was `waited`, and returns the new backoff.
-    fn note_unfetched(&self, extent: ExtentId, why: Unfetched, waited: Duration) -> Duration {
+    fn record_failure(
+        &self,
+        extent: ExtentId,
+        failure: FetchFailure,
+        waited: Duration,
+    ) -> Duration {
         FAILED.inc();
-        let is_news = self.context.unfetched.lock().insert(extent, why) != Some(why);
+        let is_new_failure =
+            self.context.fetch_failures.lock().insert(extent, failure) != Some(failure);
         let wait = (waited * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        let is_lost =
-            why == Unfetched::Nowhere && !self.context.companion.stranded.is_unreferenced(extent);
-        if is_lost && wait >= OVERDUE && (is_news || waited < OVERDUE) {
+        let is_lost = failure == FetchFailure::NoIntactCopy
+            && !self.context.hook.stranded.is_unreferenced(extent);
+        if is_lost && wait >= LOSS_WARNING_DELAY && (is_new_failure || waited < LOSS_WARNING_DELAY)
+        {
             tracing::warn!(%extent, "found no intact copy of an extent on any node");
         }
         wait
@@ -304,7 +312,7 @@ impl ExtentFetcher {
         self.recoverable_backlog_exceeds(partition, 0).await
     }
 
-    /// Behaves like [`ExtentFetcher::has_recoverable_backlog`], but tolerates up to `few` missing
+    /// Behaves like [`ExtentFetcher::has_recoverable_backlog`], but tolerates up to `tolerated` missing
     /// extents.
     ///
     /// # Errors
@@ -312,9 +320,12 @@ impl ExtentFetcher {
     pub async fn recoverable_backlog_exceeds(
         &self,
         partition: Partition,
-        few: usize,
+        tolerated: usize,
     ) -> Result<bool, ReplicationError> {
-        self.lacks(partition, few, |why| why != Some(Unfetched::Nowhere)).await
+        self.backlog_exceeds(partition, tolerated, |failure| {
+            failure != Some(FetchFailure::NoIntactCopy)
+        })
+        .await
     }
 
     /// Returns whether `partition` has queued extents that this node has not yet tried to fetch.
@@ -325,92 +336,93 @@ impl ExtentFetcher {
         &self,
         partition: Partition,
     ) -> Result<bool, ReplicationError> {
-        self.lacks(partition, 0, |why| why.is_none()).await
+        self.backlog_exceeds(partition, 0, |failure| failure.is_none()).await
     }
 
-    /// Returns whether `counts` accepts more than `few` queued extents of `partition`, given the
+    /// Returns whether `counts` accepts more than `tolerated` queued extents of `partition`, given the
     /// result of each extent's last fetch.
-    async fn lacks(
+    async fn backlog_exceeds(
         &self,
         partition: Partition,
-        few: usize,
-        counts: fn(Option<Unfetched>) -> bool,
+        tolerated: usize,
+        counts: fn(Option<FetchFailure>) -> bool,
     ) -> Result<bool, ReplicationError> {
         let context = Arc::clone(&self.context);
         let rows = self.context.coordinator.replica().rows();
-        let lacks = rows.scan_with(move |meta| {
-            let mut lacking = 0;
+        let exceeded = rows.scan_with(move |meta| {
+            let mut count = 0;
             let range = KeyRange::prefix(partition.to_be_bytes().to_vec());
             meta.scan(Family::Fetches, &range, &mut |key, _| {
-                let wanted = Wanted::parse(key).map(|wanted| wanted.extent);
-                let last = |extent| context.unfetched.lock().get(&extent).copied();
-                let is_garbage =
-                    wanted.is_some_and(|it| context.companion.stranded.is_unreferenced(it));
-                lacking += usize::from(!is_garbage && counts(wanted.and_then(last)));
-                if lacking > few { Visit::Stop } else { Visit::Next }
+                let entry = FetchEntry::parse(key).map(|entry| entry.extent);
+                let last = |extent| context.fetch_failures.lock().get(&extent).copied();
+                let is_garbage = entry.is_some_and(|it| context.hook.stranded.is_unreferenced(it));
+                count += usize::from(!is_garbage && counts(entry.and_then(last)));
+                if count > tolerated { Visit::Stop } else { Visit::Next }
             })?;
-            Ok(lacking > few || has_unflagged_missing_extents(meta)?)
+            Ok(count > tolerated || has_unflagged_missing_extents(meta)?)
         });
-        Ok(lacks.await?)
+        Ok(exceeded.await?)
     }
 
     /// Fetches the `due` extents with bounded concurrency, and records the retry state of failed
-    /// fetches in `seen`.
+    /// fetches in `next_backoffs`.
     async fn fetch_all(
         &self,
-        due: Vec<Wanted>,
-        later: &Laters,
-        seen: &mut Laters,
+        due: Vec<FetchEntry>,
+        backoffs: &Backoffs,
+        next_backoffs: &mut Backoffs,
     ) -> Result<(), ReplicationError> {
         let clock = &*self.context.coordinator.site().clock;
         let mut due = due.into_iter();
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            while under_way.len() < AT_ONCE
-                && let Some(wanted) = due.next()
+            while in_flight.len() < CONCURRENT_FETCHES_MAX
+                && let Some(entry) = due.next()
             {
-                let sources = self.sources_of(&wanted);
+                let sources = self.sources_of(&entry);
                 let fetch =
-                    async move { (wanted.extent, sources, self.fetch_paced(&wanted).await) };
-                under_way.push(fetch);
+                    async move { (entry.extent, sources, self.fetch_throttled(&entry).await) };
+                in_flight.push(fetch);
             }
-            let Some((extent, sources, fetched)) = under_way.next().await else { return Ok(()) };
-            let Fetched::Not(why) = fetched? else {
-                self.note_settled(extent);
+            let Some((extent, sources, fetched)) = in_flight.next().await else { return Ok(()) };
+            let FetchOutcome::Failed(failure) = fetched? else {
+                self.record_success(extent);
                 continue;
             };
-            let waited = later.get(&extent).map_or(Duration::ZERO, |later| later.wait);
-            let wait = self.note_unfetched(extent, why, waited);
-            seen.insert(extent, Later { at: deadline_in(clock, wait), wait, sources });
+            let waited = backoffs.get(&extent).map_or(Duration::ZERO, |backoffs| backoffs.wait);
+            let wait = self.record_failure(extent, failure, waited);
+            next_backoffs.insert(extent, Backoff { at: deadline_in(clock, wait), wait, sources });
         }
     }
 
     /// Fetches one extent and then pauses to limit the impact on clients.
-    async fn fetch_paced(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
+    async fn fetch_throttled(&self, entry: &FetchEntry) -> Result<FetchOutcome, ReplicationError> {
         let clock = &*self.context.coordinator.site().clock;
-        let (begun, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_MAX));
-        let fetched = timeout_at(clock, deadline, self.fetch(wanted)).await;
+        let (started, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_TIMEOUT));
+        let fetched = timeout_at(clock, deadline, self.fetch(entry)).await;
         let fetched = match fetched {
             Some(Ok(fetched)) => fetched,
             Some(Err(error @ ReplicationError::Store(StoreError::Stopped { .. }))) => {
                 return Err(error);
             }
             Some(Err(error)) => {
-                tracing::warn!(extent = %wanted.extent, %error, "failed to fetch an extent");
-                Fetched::Not(Unfetched::Failed)
+                tracing::warn!(extent = %entry.extent, %error, "failed to fetch an extent");
+                FetchOutcome::Failed(FetchFailure::Failed)
             }
             None => {
-                self.context.segments.abandon(wanted.extent, SHARE);
-                Fetched::Not(Unfetched::Failed)
+                self.context.segments.abandon(entry.extent, LOCAL_SLOT);
+                FetchOutcome::Failed(FetchFailure::Failed)
             }
         };
-        if let Fetched::Settled(bytes) = fetched {
+        if let FetchOutcome::Done(bytes) = fetched {
             let has_clients = !self.context.coordinator.peers().are_idle();
-            let pace = FetchPace { limit: self.fetch_rate, has_clients };
+            let throttle = FetchThrottle { limit: self.fetch_rate, has_clients };
             // The concurrent fetches share the rate limit equally.
-            let rest =
-                pace.rest_after(ByteCount(bytes * AT_ONCE as u64), clock.monotonic().since(begun));
-            clock.sleep(rest + self.context.pause_after(0, 1)).await;
+            let pause = throttle.pause_after(
+                ByteCount(bytes * CONCURRENT_FETCHES_MAX as u64),
+                clock.monotonic().since(started),
+            );
+            clock.sleep(pause + self.context.pause_after(0, 1)).await;
         }
         Ok(fetched)
     }
@@ -424,50 +436,54 @@ impl ExtentFetcher {
         self.registrar.register_pending().await
     }
 
-    async fn fetch(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
+    async fn fetch(&self, entry: &FetchEntry) -> Result<FetchOutcome, ReplicationError> {
         let _fetching = self.fetching.read().await;
         let replica = self.context.coordinator.replica();
-        let held = replica.fetch(&wanted.row, wanted.partition, ReadDetail::Record).await?;
-        let Some(record) = held.record else {
+        let stored = replica.fetch(&entry.row, entry.partition, ReadDetail::Record).await?;
+        let Some(record) = stored.record else {
             let mut batch = Batch::new();
-            self.context.companion.stranded.remove(wanted.extent);
-            batch.delete(Family::Fetches, wanted.row.stored(wanted.partition));
+            self.context.hook.stranded.remove(entry.extent);
+            batch.delete(Family::Fetches, entry.row.stored(entry.partition));
             replica.rows().commit(batch).await?;
-            return Ok(Fetched::Settled(0));
+            return Ok(FetchOutcome::Done(0));
         };
         let row = decode_format::<ExtentRow>(&record)?;
-        let wanted_still = row.state == ExtentState::Live;
-        let length = self.rebuilder.length_here(wanted.extent, &row);
-        if wanted_still && self.check_here(wanted.extent, length).await? == DataPresence::Missing {
-            let extent = row.named(wanted.extent);
-            let placed = Placed { extent, routing: wanted.row.routing.clone() };
-            if let Err(error) = self.bring(&placed, &row).await {
-                tracing::debug!(extent = %wanted.extent, %error, "found no reachable intact copy of an extent");
-                self.context.companion.stranded.track(
-                    (&wanted.row, wanted.partition),
+        let is_live = row.state == ExtentState::Live;
+        let length = self.rebuilder.local_length(entry.extent, &row);
+        if is_live && self.verify_local(entry.extent, length).await? == DataPresence::Missing {
+            let extent = row.named(entry.extent);
+            let placed = PlacedExtent { extent, routing: entry.row.routing.clone() };
+            if let Err(error) = self.copy_extent(&placed, &row).await {
+                tracing::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");
+                self.context.hook.stranded.track(
+                    (&entry.row, entry.partition),
                     &row,
-                    Blocked::Fetch,
+                    BlockedOperation::Fetch,
                 );
-                let nowhere = matches!(error, BlobError::Nowhere { .. });
-                return Ok(Fetched::Not(if nowhere {
-                    Unfetched::Nowhere
+                let is_lost = matches!(error, BlobError::Nowhere { .. });
+                return Ok(FetchOutcome::Failed(if is_lost {
+                    FetchFailure::NoIntactCopy
                 } else {
-                    Unfetched::Failed
+                    FetchFailure::Failed
                 }));
             }
             FETCHED.inc();
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched but row not yet refreshed");
-            FETCHED_BYTES.inc_by(self.rebuilder.length_here(wanted.extent, &row));
+            FETCHED_BYTES.inc_by(self.rebuilder.local_length(entry.extent, &row));
         }
-        self.context.companion.trust(wanted.extent);
-        replica.refresh(&wanted.row, wanted.partition).await?;
-        Ok(Fetched::Settled(row.length))
+        self.context.hook.clear_suspect(entry.extent);
+        replica.refresh(&entry.row, entry.partition).await?;
+        Ok(FetchOutcome::Done(row.length))
     }
 
     /// Verifies that all chunks of an extent are stored locally and intact.
-    async fn check_here(&self, extent: ExtentId, length: u64) -> Result<DataPresence, StoreError> {
-        match self.context.segments.verify(extent, SHARE).await {
+    async fn verify_local(
+        &self,
+        extent: ExtentId,
+        length: u64,
+    ) -> Result<DataPresence, StoreError> {
+        match self.context.segments.verify(extent, LOCAL_SLOT).await {
             Ok(Some(verified)) if verified.verified_bytes == length => Ok(DataPresence::All),
             Ok(_) | Err(StoreError::Damaged { .. }) => Ok(DataPresence::Missing),
             Err(error) => Err(error),
@@ -475,36 +491,40 @@ impl ExtentFetcher {
     }
 
     /// Copies an extent from nodes that have intact chunks, and seals it locally.
-    async fn bring(&self, placed: &Placed, row: &ExtentRow) -> Result<(), BlobError> {
+    async fn copy_extent(&self, placed: &PlacedExtent, row: &ExtentRow) -> Result<(), BlobError> {
         if let Some(coded) = &row.coded {
-            return self.rebuilder.bring_fragment(placed, row, coded).await;
+            return self.rebuilder.rebuild_fragment(placed, row, coded).await;
         }
         let (extent, length) = (placed.extent.id, row.length);
         let unreadable = |reason: String| BlobError::Unreadable { extent, reason };
         let record = encode_format(&row.record(&placed.routing))
             .map_err(|error| unreadable(error.to_string()))?;
-        let brought = async {
+        let result = async {
             if length > 0 {
                 let segments = self.context.segments.for_repairs();
                 // Check for free space first, to avoid transferring data that would be rejected.
-                let room = segments.check_headroom(0);
-                room.map_err(|error| BlobError::Replication(error.into()))?;
+                let headroom = segments.check_headroom(0);
+                headroom.map_err(|error| BlobError::Replication(error.into()))?;
                 let mut sink = Sink::log(&segments, extent);
                 let n = usize::from(row.n);
-                let whole = self.reader.deliver_extent(placed, n, 0..length, &mut sink).await?;
-                if !whole {
+                let is_complete =
+                    self.reader.deliver_extent(placed, n, 0..length, &mut sink).await?;
+                if !is_complete {
                     return Err(unreadable(sink.failure()));
                 }
             }
-            let sealed =
-                self.context.segments.seal(extent, SHARE, chunks_of(length), record.into()).await;
+            let sealed = self
+                .context
+                .segments
+                .seal(extent, LOCAL_SLOT, chunk_count(length), record.into())
+                .await;
             sealed.map_err(|error| BlobError::Replication(error.into()))
         }
         .await;
-        if brought.is_err() {
-            self.context.segments.abandon(extent, SHARE);
+        if result.is_err() {
+            self.context.segments.abandon(extent, LOCAL_SLOT);
         }
-        brought
+        result
     }
 
     /// Returns how long background work should pause after copying `bytes` in the time `took`. The
@@ -512,6 +532,6 @@ impl ExtentFetcher {
     #[must_use]
     pub fn pause_after_copy(&self, bytes: ByteCount, took: Duration) -> Duration {
         let has_clients = !self.context.coordinator.peers().are_idle();
-        FetchPace { limit: self.fetch_rate, has_clients }.rest_after(bytes, took)
+        FetchThrottle { limit: self.fetch_rate, has_clients }.pause_after(bytes, took)
     }
 }

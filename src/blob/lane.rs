@@ -16,11 +16,11 @@ use crate::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
 
 use super::context::BlobContext;
 use super::error::BlobError;
-use super::extent::SHARE;
+use super::extent::LOCAL_SLOT;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
 /// How long to wait for a replica's error reply after it has stopped accepting data.
-const REASON_AWAITED: Duration = Duration::from_millis(100);
+const ERROR_REPLY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Queue depth of a lane, in chunks. With n = 3, an upload holds at most 3 × 4 references to the
 /// same few chunks.
@@ -69,7 +69,7 @@ pub(super) fn lane_result(reply: &[u8]) -> Result<(), LaneError> {
 }
 
 /// Converts the result of a lane into a reply.
-pub(super) fn reply_of(result: Result<(), LaneError>) -> BlobReply {
+pub(super) fn lane_reply(result: Result<(), LaneError>) -> BlobReply {
     match result {
         Ok(()) => BlobReply::Sealed,
         Err(LaneError::Full(reason)) => BlobReply::Full { reason },
@@ -92,7 +92,7 @@ pub(super) struct Lane {
     /// The fragment that the node stores, or 0 for a full replica.
     pub(super) fragment: u8,
     pub(super) queue: mpsc::Sender<Piece>,
-    pub(super) verdict: oneshot::Receiver<Result<(), LaneError>>,
+    pub(super) outcome: oneshot::Receiver<Result<(), LaneError>>,
 }
 
 impl Lane {
@@ -106,29 +106,29 @@ impl Lane {
     ) -> Self {
         let depth = if fragment == 0 { LANE_CHUNKS } else { FRAGMENT_CHUNKS };
         let (queue, pieces) = mpsc::channel(depth);
-        let (tell, verdict) = oneshot::channel();
+        let (outcome_sender, outcome) = oneshot::channel();
         let lane = Arc::clone(context);
         let task = async move {
-            let result = if node == lane.me() {
+            let result = if node == lane.local_node() {
                 local_lane(&lane, extent, pieces).await
             } else {
                 remote_lane(&lane, node, extent, pieces).await
             };
             // The send fails if the writer was dropped. The lane ends in either case.
-            drop(tell.send(result));
+            drop(outcome_sender.send(result));
         };
         context.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
-        Self { node, hinted_for, fragment, queue, verdict }
+        Self { node, hinted_for, fragment, queue, outcome }
     }
 
     /// Returns the replica that this lane writes to or substitutes for.
-    pub(super) fn owner(&self) -> NodeId {
+    pub(super) fn replica(&self) -> NodeId {
         self.hinted_for.unwrap_or(self.node)
     }
 
     /// Returns the error of a lane that no longer accepts pieces.
-    pub(super) fn breach(&mut self) -> LaneError {
-        match self.verdict.try_recv() {
+    pub(super) fn failure(&mut self) -> LaneError {
+        match self.outcome.try_recv() {
             Ok(Err(error)) => error,
             Ok(Ok(())) | Err(_) => LaneError::Failed("the transfer stalled or was aborted".into()),
         }
@@ -141,15 +141,15 @@ async fn local_lane(
     extent: ExtentId,
     mut pieces: mpsc::Receiver<Piece>,
 ) -> Result<(), LaneError> {
-    let _arriving = context.arrive(extent);
+    let _write_guard = context.begin_write(extent);
     let result = async {
         while let Some(piece) = pieces.recv().await {
             match piece {
                 Piece::Chunk { number, crc, payload } => {
-                    context.segments.append(extent, SHARE, number, crc, payload).await?;
+                    context.segments.append(extent, LOCAL_SLOT, number, crc, payload).await?;
                 }
                 Piece::Seal { chunks, record } => {
-                    return Ok(context.segments.seal(extent, SHARE, chunks, record).await?);
+                    return Ok(context.segments.seal(extent, LOCAL_SLOT, chunks, record).await?);
                 }
             }
         }
@@ -157,7 +157,7 @@ async fn local_lane(
     }
     .await;
     if result.is_err() {
-        context.segments.abandon(extent, SHARE);
+        context.segments.abandon(extent, LOCAL_SLOT);
     }
     result
 }
@@ -192,7 +192,7 @@ async fn remote_lane(
             Some(Ok(())) => {}
             Some(Err(error)) => {
                 // A node that stops reading sends the reason first, such as a full disk.
-                let until = deadline_in(&*site.clock, REASON_AWAITED);
+                let until = deadline_in(&*site.clock, ERROR_REPLY_TIMEOUT);
                 let reply = timeout_at(&*site.clock, until, stream.receiver.next()).await;
                 let reason = reply.and_then(|reply| lane_result(&reply.ok()??).err());
                 return Err(reason.unwrap_or_else(|| failed(&error)));
@@ -220,7 +220,7 @@ async fn remote_lane(
 }
 
 /// Builds the error for a write that did not reach its quorum.
-pub(super) fn too_few(
+pub(super) fn quorum_error(
     context: &BlobContext,
     plan: &ReplicaPlan,
     needed: usize,

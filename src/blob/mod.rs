@@ -35,26 +35,27 @@
 //! records the bytes that *should* exist. A replica stores an extent's bytes if and only if its own
 //! row for the extent is live.
 
-mod at_hand;
 mod attached;
 mod availability;
-mod coded;
+mod cached_read;
 mod compaction;
 mod compat;
 mod context;
-mod disk_care;
+mod disk_recovery;
+mod erasure;
 mod error;
 mod extent;
 mod extent_row;
-mod fetch_pace;
+mod fetch_queue;
+mod fetch_throttle;
 mod fetcher;
-mod hot;
+mod flow_control;
+mod handoff;
+mod hot_ranges;
 mod lane;
-mod outbox;
-mod pace;
 mod peer_query;
 mod probe;
-mod push;
+mod read_ahead;
 mod reader;
 mod registrar;
 mod release;
@@ -62,29 +63,28 @@ mod scrubber;
 mod server;
 mod service;
 mod sink;
-mod small_bodies;
+mod space_guard;
 mod stranded;
-mod wanted;
 mod wire;
 mod writer;
 
 pub use availability::{Availability, ExtentHealth};
-pub(crate) use coded::needed_for;
+pub(crate) use erasure::fragment_write_quorum;
 pub use error::BlobError;
 pub use extent::{
-    CHUNK_BYTES, Coded, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin,
-    extent_of, extent_row,
+    BlobWriteParams, CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding, ExtentRecord, ExtentRef,
+    ObjectName, Origin, extent_of, extent_row,
 };
 pub use extent_row::{ExtentRow, ExtentState};
-pub use fetcher::{ExtentFetcher, Fetches};
+pub use fetch_queue::ExtentWriteHook;
+pub use fetcher::{ExtentFetcher, FetchStats};
 pub use probe::{ExtentProber, RoutedExtent, Share};
 pub use reader::BlobReader;
 pub use registrar::ExtentRegistrar;
 pub use server::BlobServer;
-pub use service::{Blobs, UpkeepSettings};
-pub use small_bodies::SmallBodies;
+pub use service::{BlobRepairSettings, Blobs};
+pub use space_guard::InlineSpaceGuard;
 pub use stranded::{Reference, StrandedExtent};
-pub use wanted::ExtentCompanion;
 pub use wire::{BLOB_SERVICE, STALL_MAX};
 pub use writer::BlobWriter;
 

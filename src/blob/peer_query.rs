@@ -6,7 +6,7 @@ use crate::net::Message;
 use crate::types::{ExtentId, NodeId};
 
 use super::context::BlobContext;
-use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, Rival, STALL_MAX};
+use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, FragmentClaim, STALL_MAX};
 
 /// Returns whether `node` stores the extent and knows of no corruption in it.
 pub(super) async fn node_has_extent(
@@ -14,16 +14,16 @@ pub(super) async fn node_has_extent(
     node: NodeId,
     extent: ExtentId,
 ) -> Result<bool, String> {
-    if node == context.me() {
-        return Ok(context.holds(extent));
+    if node == context.local_node() {
+        return Ok(context.has_extent(extent));
     }
     let request = encode_message(&BlobRequest::Holds { extent });
     let message = Message::from(request.map_err(|error| error.to_string())?);
     let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
     let transport = context.coordinator.transport();
-    let answer = transport.call(node, BLOB_SERVICE, message, deadline).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    let reply = decode_message(&answer.body).map_err(|error| error.to_string())?;
+    let response = transport.call(node, BLOB_SERVICE, message, deadline).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let reply = decode_message(&response.body).map_err(|error| error.to_string())?;
     Ok(matches!(reply, BlobReply::Held))
 }
 
@@ -33,18 +33,18 @@ pub(super) async fn query_fragment(
     context: &BlobContext,
     node: NodeId,
     extent: ExtentId,
-    rival: Option<Rival>,
+    rival: Option<FragmentClaim>,
 ) -> Result<Option<u8>, String> {
-    if node == context.me() {
-        return Ok(context.own_coded(extent).map(|(record, _)| record.fragment));
+    if node == context.local_node() {
+        return Ok(context.local_fragment_record(extent).map(|(record, _)| record.fragment));
     }
     let request = encode_message(&BlobRequest::Which { extent, rival });
     let request = Message::from(request.map_err(|error| error.to_string())?);
     let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
     let transport = context.coordinator.transport();
-    let answer = transport.call(node, BLOB_SERVICE, request, deadline).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    match decode_message(&answer.body).map_err(|error| error.to_string())? {
+    let response = transport.call(node, BLOB_SERVICE, request, deadline).await;
+    let response = response.map_err(|error| error.to_string())?;
+    match decode_message(&response.body).map_err(|error| error.to_string())? {
         BlobReply::Keeps { fragment } => Ok(Some(fragment)),
         BlobReply::NotHeld => Ok(None),
         other => Err(format!("unexpected response {other:?}")),

@@ -22,9 +22,9 @@ use crate::ring::{Layout, Reassignment};
 use crate::types::{ExtentId, NodeId};
 
 use super::availability::{Availability, ExtentHealth, LocalState};
-use super::context::{BlobContext, Unfetched};
+use super::context::{BlobContext, FetchFailure};
 use super::error::BlobError;
-use super::extent::{ExtentRef, SHARE};
+use super::extent::{ExtentRef, LOCAL_SLOT};
 use super::peer_query::{node_has_extent, query_fragment};
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PROBE_EXTENTS_MAX, STALL_MAX};
 
@@ -122,21 +122,21 @@ impl ExtentProber {
         n: usize,
     ) -> Result<Vec<(NodeId, Share)>, BlobError> {
         let plan = self.context.plan(routing, extent.owners(n))?;
-        let asked = plan.owners.iter().map(|owner| async {
+        let queries = plan.owners.iter().map(|replica| async {
             let share = match extent.code {
-                Some(_) => query_fragment(&self.context, *owner, extent.id, None)
+                Some(_) => query_fragment(&self.context, *replica, extent.id, None)
                     .await
                     .map(|fragment| fragment.map_or(Share::Nothing, Share::Fragment)),
-                None => node_has_extent(&self.context, *owner, extent.id).await.map(|is_held| {
+                None => node_has_extent(&self.context, *replica, extent.id).await.map(|is_held| {
                     match is_held {
                         true => Share::Copy,
                         false => Share::Nothing,
                     }
                 }),
             };
-            (*owner, share.unwrap_or_else(Share::Unknown))
+            (*replica, share.unwrap_or_else(Share::Unknown))
         });
-        Ok(join_all(asked).await)
+        Ok(join_all(queries).await)
     }
 
     fn new_probe(
@@ -148,10 +148,10 @@ impl ExtentProber {
     ) -> Result<Probe, BlobError> {
         let width = routed.extent.owners(n);
         let plan = self.context.plan(&routed.routing, width)?;
-        let shift = layout.shift(plan.partition);
-        let mut others = self.context.others(&plan, width);
-        others.push(self.context.me());
-        others.extend(shift.iter().flat_map(|shift| &shift.leaving));
+        let reassignment = layout.shift(plan.partition);
+        let mut others = self.context.secondary_sources(&plan, width);
+        others.push(self.context.local_node());
+        others.extend(reassignment.iter().flat_map(|reassignment| &reassignment.leaving));
         // Only a sloppy quorum writes to fallback nodes, and it never writes fragments there.
         if level.is_sloppy() && routed.extent.code.is_none() {
             others.extend(plan.keepers.fallbacks(width));
@@ -163,7 +163,7 @@ impl ExtentProber {
             extent: routed.extent,
             replicas: plan.owners,
             others,
-            is_moving: !shift.is_none_or(Reassignment::is_over),
+            is_moving: !reassignment.is_none_or(Reassignment::is_over),
             states: BTreeMap::new(),
         })
     }
@@ -181,13 +181,13 @@ impl ExtentProber {
                 by_node.entry(*node).or_default().push((index, probe.extent.id));
             }
         }
-        let queries = by_node.iter().map(|(node, wanted)| {
-            let extents: Vec<ExtentId> = wanted.iter().map(|(_, extent)| *extent).collect();
+        let queries = by_node.iter().map(|(node, entries)| {
+            let extents: Vec<ExtentId> = entries.iter().map(|(_, extent)| *extent).collect();
             self.states_at(layout, *node, extents)
         });
         let responses = join_all(queries).await;
-        for ((node, wanted), states) in by_node.iter().zip(responses) {
-            for ((index, _), state) in wanted.iter().zip(states) {
+        for ((node, entries), states) in by_node.iter().zip(responses) {
+            for ((index, _), state) in entries.iter().zip(states) {
                 if let Some(probe) = probes.get_mut(*index) {
                     probe.states.insert(*node, state);
                 }
@@ -203,7 +203,7 @@ impl ExtentProber {
         extents: Vec<ExtentId>,
     ) -> Vec<LocalState> {
         let mut states = Vec::with_capacity(extents.len());
-        let is_up = node == self.context.me()
+        let is_up = node == self.context.local_node()
             || self.context.coordinator.peers().liveness(node) == Liveness::Up;
         if !is_up && layout.course().lost.contains(&node) {
             // The operator removed the node while it was down, so it will not return.
@@ -222,7 +222,7 @@ impl ExtentProber {
     }
 
     async fn probe_batch(&self, node: NodeId, extents: &[ExtentId]) -> Option<Vec<LocalState>> {
-        if node == self.context.me() {
+        if node == self.context.local_node() {
             return self.local_states(extents.to_vec()).await;
         }
         let request = encode_message(&BlobRequest::Probe { extents: extents.to_vec() }).ok()?;
@@ -261,19 +261,20 @@ impl ExtentProber {
     }
 
     fn local_state(&self, extent: ExtentId) -> LocalState {
-        match self.context.segments.find(extent, SHARE) {
+        match self.context.segments.find(extent, LOCAL_SLOT) {
             Ok(Some(_)) => {}
             Ok(None) => return LocalState::Absent,
             Err(_) => return LocalState::Unknown,
         }
-        let fragment = self.context.own_coded(extent).map_or(0, |(record, _)| record.fragment);
-        if !self.context.companion.is_doubted(extent) {
+        let fragment =
+            self.context.local_fragment_record(extent).map_or(0, |(record, _)| record.fragment);
+        if !self.context.hook.is_suspect(extent) {
             return LocalState::Intact(fragment);
         }
-        match self.context.unfetched.lock().get(&extent) {
+        match self.context.fetch_failures.lock().get(&extent) {
             None => LocalState::Repairing(fragment),
             // The corrupt chunk could not be replaced from any reachable node.
-            Some(Unfetched::Failed | Unfetched::Nowhere) => LocalState::Absent,
+            Some(FetchFailure::Failed | FetchFailure::NoIntactCopy) => LocalState::Absent,
         }
     }
 }

@@ -17,20 +17,20 @@ use crate::replication::ReplicaPlan;
 use crate::store::StoreError;
 use crate::types::{ByteCount, FailureCause, NodeId, ReplicaFailures};
 
-use super::at_hand::read_cached;
-use super::coded::{FragmentSource, deliver_coded};
+use super::cached_read::read_cached;
 use super::context::BlobContext;
+use super::erasure::{FragmentSource, deliver_erasure_coded};
 use super::error::BlobError;
-use super::extent::{CHUNK_BYTES, ExtentRef, HOP_CHUNKS, SHARE};
-use super::hot::HotRanges;
-use super::outbox::{Outbox, ReadAhead, download};
-use super::pace::{Asker, ask_up_to};
+use super::extent::{CHUNK_BYTES, ExtentRef, LOCAL_SLOT, READ_BATCH_CHUNKS};
+use super::flow_control::{CreditSender, credit_limit};
+use super::hot_ranges::HotRanges;
+use super::read_ahead::{ChunkSender, ReadAhead, download_channel};
 use super::registrar::ExtentRegistrar;
-use super::sink::{Placed, Progress, Sink};
+use super::sink::{PlacedExtent, ReadProgress, Sink};
 use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 
 /// Number of times that every source is tried before a read fails.
-const ROUNDS: usize = 2;
+const READ_ROUNDS: usize = 2;
 
 /// The component that reads extents from the nodes that store them. Cloning is cheap.
 #[derive(Clone)]
@@ -69,8 +69,8 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let (extents, range) = cut_to(range, extents);
-        let placed = extents.iter().map(|&extent| Placed {
+        let (extents, range) = overlapping_extents(range, extents);
+        let placed = extents.iter().map(|&extent| PlacedExtent {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
@@ -88,14 +88,14 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let read = || self.read_placed(vec![Placed { extent, routing }], n, range.clone());
+        let read = || self.read_placed(vec![PlacedExtent { extent, routing }], n, range.clone());
         self.hot.read(&[extent], &range, self.context.coordinator.site().clock.monotonic(), read)
     }
 
     /// Reads `range` of a body that consists of `extents`, from the page cache for as long as possible.
     fn read_placed(
         &self,
-        extents: Vec<Placed>,
+        extents: Vec<PlacedExtent>,
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
@@ -108,18 +108,19 @@ impl BlobReader {
     /// client needs them.
     fn read_ahead(
         &self,
-        extents: Vec<Placed>,
+        extents: Vec<PlacedExtent>,
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let clock = Arc::clone(&self.context.coordinator.site().clock);
         let bytes = range.end.saturating_sub(range.start);
-        let (outbox, chunks) = download(&self.read_ahead, clock, bytes);
+        let (chunk_sender, chunks) = download_channel(&self.read_ahead, clock, bytes);
         let reader = self.clone();
         let task = async move {
-            let read =
-                |from: u64| reader.deliver(&extents, n, range.start + from..range.end, &outbox);
-            outbox.fill(read).await;
+            let read = |from: u64| {
+                reader.deliver(&extents, n, range.start + from..range.end, &chunk_sender)
+            };
+            chunk_sender.fill(read).await;
         };
         let tasks = &self.context.coordinator.site().tasks;
         let handle = match is_bulk(Some(bytes)) {
@@ -134,19 +135,19 @@ impl BlobReader {
 
     async fn deliver(
         &self,
-        extents: &[Placed],
+        extents: &[PlacedExtent],
         n: usize,
         range: Range<u64>,
-        outbox: &Outbox,
+        chunk_sender: &ChunkSender,
     ) -> Result<(), BlobError> {
         let mut start = 0;
         for placed in extents {
             let end = start + placed.extent.length;
-            let wanted = range.start.max(start)..range.end.min(end);
-            if wanted.start < wanted.end {
-                let inside = wanted.start - start..wanted.end - start;
-                let mut sink = Sink::Client(outbox);
-                self.deliver_extent(placed, n, inside, &mut sink).await?;
+            let overlap = range.start.max(start)..range.end.min(end);
+            if overlap.start < overlap.end {
+                let local_range = overlap.start - start..overlap.end - start;
+                let mut sink = Sink::Client(chunk_sender);
+                self.deliver_extent(placed, n, local_range, &mut sink).await?;
             }
             start = end;
         }
@@ -157,50 +158,50 @@ impl BlobReader {
     /// if the sink stops accepting chunks.
     pub(super) async fn deliver_extent(
         &self,
-        placed: &Placed,
+        placed: &PlacedExtent,
         n: usize,
         range: Range<u64>,
         sink: &mut Sink<'_>,
     ) -> Result<bool, BlobError> {
         if let Some(code) = placed.extent.code {
             let fragments = FragmentSource::new(&self.context, &self.registrar);
-            return deliver_coded(fragments, placed, code, range, sink).await;
+            return deliver_erasure_coded(fragments, placed, code, range, sink).await;
         }
         let plan = self.context.plan(&placed.routing, n)?;
-        let mut progress = Progress::new(placed.extent, range);
+        let mut progress = ReadProgress::new(placed.extent, range);
         let mut failures = ReplicaFailures::default();
-        let mut useless = Useless::default();
+        let mut failed_sources = FailedSources::default();
         // On a node with several disks, one disk may hang while the node keeps running. The first
         // local read therefore has a timeout, so that other nodes are tried before this read waits
         // indefinitely.
-        let mut patience = self.context.segments.are_several().then_some(STALL_MAX);
+        let mut local_timeout = self.context.segments.are_several().then_some(STALL_MAX);
         for node in self.sources(&plan, placed, n) {
-            let asked_from = progress.next();
-            let passed = if node == self.context.me() {
-                self.deliver_own(placed, &mut progress, sink, patience.take()).await
+            let first_chunk = progress.next();
+            let result = if node == self.context.local_node() {
+                self.deliver_local(placed, &mut progress, sink, local_timeout.take()).await
             } else {
-                self.deliver_peers(node, placed, &mut progress, sink).await
+                self.deliver_remote(node, placed, &mut progress, sink).await
             };
-            match passed {
-                Ok(Delivered::All) => return Ok(true),
-                Ok(Delivered::SinkClosed) => return Ok(false),
-                Err(Unread { reason, copy }) => {
+            match result {
+                Ok(DeliveryOutcome::All) => return Ok(true),
+                Ok(DeliveryOutcome::SinkClosed) => return Ok(false),
+                Err(SourceError { reason, copy }) => {
                     tracing::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
                     let cause = match copy {
-                        TheirCopy::Damaged => FailureCause::Corrupt(reason),
-                        TheirCopy::Absent | TheirCopy::Unknown => FailureCause::Failed(reason),
+                        CopyState::Damaged => FailureCause::Corrupt(reason),
+                        CopyState::Absent | CopyState::Unknown => FailureCause::Failed(reason),
                     };
                     failures.push(node, cause);
-                    if progress.next() != asked_from {
-                        useless.damaged.clear();
+                    if progress.next() != first_chunk {
+                        failed_sources.corrupt.clear();
                     }
-                    useless.note(node, copy);
+                    failed_sources.record(node, copy);
                 }
             }
         }
         let extent = placed.extent.id;
         let reason = failures.render(&self.context.coordinator.peers().names());
-        if plan.keepers.all().iter().all(|node| useless.has(node)) {
+        if plan.keepers.all().iter().all(|node| failed_sources.contains(node)) {
             return Err(BlobError::Nowhere { extent, reason });
         }
         Err(BlobError::Unreadable { extent, reason })
@@ -208,83 +209,89 @@ impl BlobReader {
 
     /// Returns the nodes to try, in order: the replicas (nearest first), then fallback nodes and
     /// former replicas, and then the same list again.
-    fn sources(&self, plan: &ReplicaPlan, placed: &Placed, n: usize) -> Vec<NodeId> {
-        let mut owners = plan.nearest_first(self.context.me(), &**self.context.coordinator.peers());
-        if self.context.segments.is_out(placed.extent.id, SHARE) {
-            owners.sort_by_key(|owner| *owner == self.context.me());
+    fn sources(&self, plan: &ReplicaPlan, placed: &PlacedExtent, n: usize) -> Vec<NodeId> {
+        let mut replicas =
+            plan.nearest_first(self.context.local_node(), &**self.context.coordinator.peers());
+        if self.context.segments.is_out(placed.extent.id, LOCAL_SLOT) {
+            replicas.sort_by_key(|peer| *peer == self.context.local_node());
         }
-        let once = [owners, self.context.others(plan, n)].concat();
-        std::iter::repeat_n(once, ROUNDS).flatten().collect()
+        let once = [replicas, self.context.secondary_sources(plan, n)].concat();
+        std::iter::repeat_n(once, READ_ROUNDS).flatten().collect()
     }
 
-    async fn deliver_own(
+    async fn deliver_local(
         &self,
-        placed: &Placed,
-        progress: &mut Progress,
+        placed: &PlacedExtent,
+        progress: &mut ReadProgress,
         sink: &mut Sink<'_>,
-        patience: Option<Duration>,
-    ) -> Result<Delivered, Unread> {
+        local_timeout: Option<Duration>,
+    ) -> Result<DeliveryOutcome, SourceError> {
         let clock = &*self.context.coordinator.site().clock;
         while let Some(first) = progress.next() {
             // Each disk read fetches only a few chunks, which bounds memory use.
-            let hop = HOP_CHUNKS.min(progress.last + 1 - first);
-            let until = first + sink.room(hop).await.min(hop);
-            let read = self.context.segments.read_many(progress.extent.id, SHARE, first..until);
-            let read = match patience.map(|patience| deadline_in(clock, patience)) {
+            let batch = READ_BATCH_CHUNKS.min(progress.last + 1 - first);
+            let until = first + sink.capacity(batch).await.min(batch);
+            let read =
+                self.context.segments.read_many(progress.extent.id, LOCAL_SLOT, first..until);
+            let read = match local_timeout.map(|local_timeout| deadline_in(clock, local_timeout)) {
                 Some(deadline) => timeout_at(clock, deadline, read)
                     .await
                     .ok_or("the local disk read timed out")?,
                 None => read.await,
             };
-            let chunks = read.map_err(|error| self.unread_own(placed, &error))?;
+            let chunks = read.map_err(|error| self.local_read_failure(placed, &error))?;
             let Some(chunks) = chunks.filter(|chunks| !chunks.is_empty()) else {
-                self.registrar.missed(placed.extent.id, &placed.routing);
-                return Err(Unread { reason: "extent not found".into(), copy: TheirCopy::Absent });
+                self.registrar.report_missing(placed.extent.id, &placed.routing);
+                return Err(SourceError {
+                    reason: "extent not found".into(),
+                    copy: CopyState::Absent,
+                });
             };
             for chunk in chunks {
-                let (crc, payload) = chunk.map_err(|error| self.unread_own(placed, &error))?;
-                if !progress.pass((crc, payload), sink).await? {
-                    return Ok(Delivered::SinkClosed);
+                let (crc, payload) =
+                    chunk.map_err(|error| self.local_read_failure(placed, &error))?;
+                if !progress.forward((crc, payload), sink).await? {
+                    return Ok(DeliveryOutcome::SinkClosed);
                 }
             }
         }
-        Ok(Delivered::All)
+        Ok(DeliveryOutcome::All)
     }
 
     /// Converts a local read error, and queues the extent for repair if it is corrupt.
-    fn unread_own(&self, placed: &Placed, error: &StoreError) -> Unread {
+    fn local_read_failure(&self, placed: &PlacedExtent, error: &StoreError) -> SourceError {
         if !matches!(error, StoreError::Damaged { .. }) {
             return error.to_string().into();
         }
-        self.registrar.doubt(placed.extent.id);
-        Unread { reason: error.to_string(), copy: TheirCopy::Damaged }
+        self.registrar.report_corrupt(placed.extent.id);
+        SourceError { reason: error.to_string(), copy: CopyState::Damaged }
     }
 
-    async fn deliver_peers(
+    async fn deliver_remote(
         &self,
-        owner: NodeId,
-        placed: &Placed,
-        progress: &mut Progress,
+        peer: NodeId,
+        placed: &PlacedExtent,
+        progress: &mut ReadProgress,
         sink: &mut Sink<'_>,
-    ) -> Result<Delivered, Unread> {
+    ) -> Result<DeliveryOutcome, SourceError> {
         let Some(first) = progress.next() else {
-            return Ok(Delivered::All);
+            return Ok(DeliveryOutcome::All);
         };
         let (extent, last, routing) = (placed.extent.id, progress.last, placed.routing.clone());
         let end = last.saturating_add(1);
-        let room = ask_up_to(first, &(first..end), sink).await;
-        let request = BlobRequest::Get { extent, first, last, room, routing };
+        let credit = credit_limit(first, &(first..end), sink).await;
+        let request = BlobRequest::Get { extent, first, last, room: credit, routing };
         let header = encode_message(&request).map_err(|error| error.to_string())?;
         let clock = &*self.context.coordinator.site().clock;
         let deadline = deadline_in(clock, STALL_MAX);
-        let (transport, bytes) = (self.context.coordinator.transport(), progress.bytes_to_come());
-        let opened = transport.open_for(bytes, owner, BLOB_SERVICE, header.into(), deadline).await;
+        let (transport, bytes) = (self.context.coordinator.transport(), progress.remaining_bytes());
+        let opened = transport.open_for(bytes, peer, BLOB_SERVICE, header.into(), deadline).await;
         let BulkStream { sender, mut receiver } = opened.map_err(|error| error.to_string())?;
-        let mut asker = Asker::new(sender, room..end).await;
+        let mut credits = CreditSender::new(sender, credit..end).await;
         while let Some(expected) = progress.next() {
-            if asker.has_more_room(expected, sink).await {
+            if credits.extend_credit(expected, sink).await {
                 let deadline = deadline_in(clock, STALL_MAX);
-                timeout_at(clock, deadline, asker.tell())
+                timeout_at(clock, deadline, credits.send_credit())
                     .await
                     .ok_or("timed out sending flow control credit")?;
             }
@@ -297,7 +304,7 @@ impl BlobReader {
                     .map_err(|error| error.to_string())?
                     .ok_or("the stream ended early")?;
                 if pieces.is_empty() {
-                    refuse_bad_header(&piece, expected)?;
+                    check_header(&piece, expected)?;
                 }
                 pieces.push(piece);
             }
@@ -309,17 +316,17 @@ impl BlobReader {
                 Some(PieceHeader::Chunk { crc, .. }) if crc.matches(&payload) => crc,
                 _ => return Err("chunk checksum mismatch".into()),
             };
-            if !progress.pass((crc, payload), sink).await? {
-                return Ok(Delivered::SinkClosed);
+            if !progress.forward((crc, payload), sink).await? {
+                return Ok(DeliveryOutcome::SinkClosed);
             }
         }
-        Ok(Delivered::All)
+        Ok(DeliveryOutcome::All)
     }
 }
 
 /// Returns the extents that overlap `range`, and the range relative to the first of them. A very
 /// large object has tens of thousands of extents.
-fn cut_to(range: Range<u64>, extents: &[ExtentRef]) -> (&[ExtentRef], Range<u64>) {
+fn overlapping_extents(range: Range<u64>, extents: &[ExtentRef]) -> (&[ExtentRef], Range<u64>) {
     let (mut first, mut start) = (0, 0_u64);
     while let Some(extent) = extents.get(first)
         && start.saturating_add(extent.length) <= range.start
@@ -337,28 +344,28 @@ fn cut_to(range: Range<u64>, extents: &[ExtentRef]) -> (&[ExtentRef], Range<u64>
     (&extents[first..last], range.start - start..range.end.saturating_sub(start))
 }
 
-fn refuse_bad_header(header: &[u8], expected: u32) -> Result<(), Unread> {
+fn check_header(header: &[u8], expected: u32) -> Result<(), SourceError> {
     match PieceHeader::decode(header) {
         Some(PieceHeader::Chunk { number, .. }) if number == expected => Ok(()),
         Some(PieceHeader::Missing) => {
-            Err(Unread { reason: "extent not found".into(), copy: TheirCopy::Absent })
+            Err(SourceError { reason: "extent not found".into(), copy: CopyState::Absent })
         }
         Some(PieceHeader::Damaged) => {
-            Err(Unread { reason: "corrupt chunk".into(), copy: TheirCopy::Damaged })
+            Err(SourceError { reason: "corrupt chunk".into(), copy: CopyState::Damaged })
         }
         _ => Err("unexpected chunk header".into()),
     }
 }
 
 /// The reason why a read from one node failed.
-struct Unread {
+struct SourceError {
     reason: String,
-    copy: TheirCopy,
+    copy: CopyState,
 }
 
 /// The state of a node's copy, as far as a failed read revealed it.
 #[derive(Clone, Copy)]
-enum TheirCopy {
+enum CopyState {
     /// The node has no copy.
     Absent,
     /// The requested chunk is corrupt.
@@ -369,50 +376,50 @@ enum TheirCopy {
 
 /// The nodes that are known to be unable to provide the next chunk.
 #[derive(Default)]
-struct Useless {
+struct FailedSources {
     absent: BTreeSet<NodeId>,
     /// Nodes on which the next chunk is corrupt. Their later chunks may be intact.
-    damaged: BTreeSet<NodeId>,
+    corrupt: BTreeSet<NodeId>,
 }
 
-impl Useless {
-    fn note(&mut self, node: NodeId, copy: TheirCopy) {
+impl FailedSources {
+    fn record(&mut self, node: NodeId, copy: CopyState) {
         match copy {
-            TheirCopy::Absent => drop(self.absent.insert(node)),
-            TheirCopy::Damaged => drop(self.damaged.insert(node)),
-            TheirCopy::Unknown => {}
+            CopyState::Absent => drop(self.absent.insert(node)),
+            CopyState::Damaged => drop(self.corrupt.insert(node)),
+            CopyState::Unknown => {}
         }
     }
 
-    fn has(&self, node: &NodeId) -> bool {
-        self.absent.contains(node) || self.damaged.contains(node)
+    fn contains(&self, node: &NodeId) -> bool {
+        self.absent.contains(node) || self.corrupt.contains(node)
     }
 }
 
-impl From<String> for Unread {
+impl From<String> for SourceError {
     fn from(reason: String) -> Self {
-        Self { reason, copy: TheirCopy::Unknown }
+        Self { reason, copy: CopyState::Unknown }
     }
 }
 
-impl From<&str> for Unread {
+impl From<&str> for SourceError {
     fn from(reason: &str) -> Self {
         reason.to_owned().into()
     }
 }
 
-enum Delivered {
+enum DeliveryOutcome {
     All,
     SinkClosed,
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ExtentRef, cut_to};
+    use super::{ExtentRef, overlapping_extents};
     use crate::types::ExtentId;
 
     #[test]
-    fn a_range_is_read_from_the_extents_that_it_touches() {
+    fn range_selects_only_overlapping_extents() {
         let lengths = [10, 0, 20, 30];
         let extents: Vec<ExtentRef> = (0..)
             .zip(lengths)
@@ -423,10 +430,10 @@ mod tests {
             })
             .collect();
 
-        assert_eq!(cut_to(0..60, &extents), (&extents[..], 0..60));
-        assert_eq!(cut_to(3..10, &extents), (&extents[..1], 3..10));
-        assert_eq!(cut_to(10..11, &extents), (&extents[2..3], 0..1));
-        assert_eq!(cut_to(29..31, &extents), (&extents[2..], 19..21));
-        assert_eq!(cut_to(60..60, &extents), (&extents[4..], 0..0));
+        assert_eq!(overlapping_extents(0..60, &extents), (&extents[..], 0..60));
+        assert_eq!(overlapping_extents(3..10, &extents), (&extents[..1], 3..10));
+        assert_eq!(overlapping_extents(10..11, &extents), (&extents[2..3], 0..1));
+        assert_eq!(overlapping_extents(29..31, &extents), (&extents[2..], 19..21));
+        assert_eq!(overlapping_extents(60..60, &extents), (&extents[4..], 0..0));
     }
 }

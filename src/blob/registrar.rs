@@ -37,10 +37,10 @@ use crate::store::{Batch, Family, StoreError, UnregisteredExtent};
 use crate::types::{ExtentId, NodeId};
 
 use super::context::BlobContext;
-use super::extent::{ExtentRecord, SHARE, extent_of, extent_row};
+use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::push::ExtentPusher;
-use super::wanted::forget;
+use super::fetch_queue::delete_local_extent;
+use super::handoff::ExtentPusher;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
@@ -50,39 +50,39 @@ static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::Lazy
 });
 
 /// Number of extents registered concurrently, so that they share commits.
-const BATCH: usize = 64;
+const BATCH_SIZE: usize = 64;
 
 /// Delay that lets more extents accumulate, so that their rows share a commit.
-const GATHER: Duration = Duration::from_millis(200);
+const BATCH_DELAY: Duration = Duration::from_millis(200);
 
 /// Delay before a failed registration is retried.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of failed extents at which a pass is aborted.
 const FAILED_MAX: usize = 4096;
 
 /// Maximum number of extents set aside because their rows were purged. Further ones wait until
 /// garbage collection removes some.
-const OUTLIVED_MAX: usize = 10_000;
+const PURGED_MAX: usize = 10_000;
 
 /// Maximum number of concurrent row checks triggered by reads that missed an extent.
-const LOOKING_MAX: usize = 64;
+const ROW_CHECKS_MAX: usize = 64;
 
 /// The registrar's in-memory state. Losing it does not affect correctness.
 #[derive(Default)]
 struct RegistrarState {
     /// Extents whose rows were purged before their bytes were registered here.
-    outlived: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
+    purged: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Extents whose rows are being checked.
-    looking: Mutex<BTreeSet<ExtentId>>,
+    row_checks: Mutex<BTreeSet<ExtentId>>,
 }
 
 /// The outcome of registering one extent.
-enum Registered {
+enum Registration {
     /// The extent has a row, or its bytes were deleted.
-    Settled,
+    Done,
     /// The extent's row was purged.
-    Outlived,
+    RowPurged,
 }
 
 /// The component that keeps this node's extent rows consistent with the bytes on its disks. Cloning
@@ -100,22 +100,22 @@ impl ExtentRegistrar {
 
     /// Returns the worker that registers sealed extents.
     pub(super) fn worker(&self) -> Worker {
-        let step: Step<Self> = |registrar| registrar.register_sealed_here().map(Some).boxed();
-        Worker::new("extent registrar", self.once_something_is_sealed(), self.clone(), step)
+        let step: Step<Self> = |registrar| registrar.register_local_extents().map(Some).boxed();
+        Worker::new("extent registrar", self.when_sealed(), self.clone(), step)
             .counting("extents", || REGISTERED.get())
     }
 
-    fn once_something_is_sealed(&self) -> NextStep {
-        NextStep::called(&self.context.segments.freshened()).gathering(GATHER)
+    fn when_sealed(&self) -> NextStep {
+        NextStep::called(&self.context.segments.freshened()).gathering(BATCH_DELAY)
     }
 
-    async fn register_sealed_here(&self) -> NextStep {
+    async fn register_local_extents(&self) -> NextStep {
         let registered = self.register_pending().await;
         if let Err(error) = &registered {
             tracing::debug!(%error, "extent registration failed; will retry");
-            return NextStep::after(TRY_AGAIN).telling(&registered);
+            return NextStep::after(RETRY_DELAY).telling(&registered);
         }
-        self.once_something_is_sealed()
+        self.when_sealed()
     }
 
     /// Registers all unregistered extents. A failure for one extent does not stop the others.
@@ -126,20 +126,20 @@ impl ExtentRegistrar {
         let mut failed = BTreeSet::new();
         let mut first_error = None;
         loop {
-            let aside = self.state.outlived.lock().len() + failed.len();
-            let mut fresh = self.context.segments.fresh(BATCH + aside).await?;
+            let skipped = self.state.purged.lock().len() + failed.len();
+            let mut fresh = self.context.segments.fresh(BATCH_SIZE + skipped).await?;
             {
-                let outlived = self.state.outlived.lock();
+                let purged = self.state.purged.lock();
                 fresh.retain(|fresh| {
-                    !outlived.contains_key(&fresh.extent) && !failed.contains(&fresh.extent)
+                    !purged.contains_key(&fresh.extent) && !failed.contains(&fresh.extent)
                 });
             }
             if fresh.is_empty() || failed.len() >= FAILED_MAX {
                 return first_error.map_or(Ok(()), Err);
             }
-            let mut under_way: FuturesUnordered<_> =
-                fresh.into_iter().map(|fresh| self.register_noting(fresh)).collect();
-            while let Some((extent, result)) = under_way.next().await {
+            let mut in_flight: FuturesUnordered<_> =
+                fresh.into_iter().map(|fresh| self.register_with_id(fresh)).collect();
+            while let Some((extent, result)) = in_flight.next().await {
                 if let Err(error) = result {
                     failed.insert(extent);
                     first_error.get_or_insert(error);
@@ -148,7 +148,7 @@ impl ExtentRegistrar {
         }
     }
 
-    async fn register_noting(
+    async fn register_with_id(
         &self,
         fresh: UnregisteredExtent,
     ) -> (ExtentId, Result<(), ReplicationError>) {
@@ -159,19 +159,19 @@ impl ExtentRegistrar {
         let UnregisteredExtent { extent, fragment, record } = fresh;
         let mut batch = Batch::new();
         match decode_format::<ExtentRecord>(&record) {
-            Ok(sealed) if fragment == SHARE => match self.register(extent, &sealed).await? {
-                Registered::Settled => REGISTERED.inc(),
-                Registered::Outlived => {
-                    let mut outlived = self.state.outlived.lock();
-                    if outlived.len() >= OUTLIVED_MAX {
+            Ok(sealed) if fragment == LOCAL_SLOT => match self.register(extent, &sealed).await? {
+                Registration::Done => REGISTERED.inc(),
+                Registration::RowPurged => {
+                    let mut purged = self.state.purged.lock();
+                    if purged.len() >= PURGED_MAX {
                         // The extent stays unregistered until garbage collection has removed some
                         // of the others.
                         let reason = format!(
-                            "{OUTLIVED_MAX} extents are already waiting for garbage collection"
+                            "{PURGED_MAX} extents are already waiting for garbage collection"
                         );
                         return Err(ReplicationError::Busy(reason));
                     }
-                    outlived.insert(extent, sealed);
+                    purged.insert(extent, sealed);
                     return Ok(());
                 }
             },
@@ -192,23 +192,23 @@ impl ExtentRegistrar {
         &self,
         extent: ExtentId,
         record: &ExtentRecord,
-    ) -> Result<Registered, ReplicationError> {
+    ) -> Result<Registration, ReplicationError> {
         let row = extent_row(record.routing.clone().into(), extent);
         let partition = row.partition(&*self.context.coordinator.layout()?);
         let replica = self.context.coordinator.replica();
-        let held = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
-        if !held || record.hinted_for.is_some() {
-            let settled = self.write_row(&row, partition, record).await?;
-            if let Some(settled) = settled {
-                return Ok(settled);
+        let had_row = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
+        if !had_row || record.hinted_for.is_some() {
+            let outcome = self.write_row(&row, partition, record).await?;
+            if let Some(outcome) = outcome {
+                return Ok(outcome);
             }
         }
-        if held {
+        if had_row {
             replica.refresh(&row, partition).await?;
-            return Ok(Registered::Settled);
+            return Ok(Registration::Done);
         }
-        let stands = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
-        Ok(if stands { Registered::Settled } else { Registered::Outlived })
+        let has_row = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
+        Ok(if has_row { Registration::Done } else { Registration::RowPurged })
     }
 
     /// Writes the row locally. Returns `Some` if the extent was handed off to its replica instead.
@@ -217,11 +217,11 @@ impl ExtentRegistrar {
         row: &RowKey,
         partition: Partition,
         record: &ExtentRecord,
-    ) -> Result<Option<Registered>, ReplicationError> {
+    ) -> Result<Option<Registration>, ReplicationError> {
         let live = encode_format(&ExtentRow::live(record))
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
         let purpose = match record.hinted_for {
-            Some(owner) => WritePurpose::Hinted { owner, begun: record.begun },
+            Some(replica) => WritePurpose::Hinted { owner: replica, begun: record.begun },
             // The bytes were already acknowledged, so the row is written as a repair, which
             // bypasses the fence.
             None => WritePurpose::Repair,
@@ -230,9 +230,9 @@ impl ExtentRegistrar {
         let write =
             RowWrite { row, partition, n, purpose, record: &live, inline: &inline, epoch: None };
         match (self.context.coordinator.replica().write(write).await, record.hinted_for) {
-            (Err(ReplicationError::TooLate(_)), Some(owner)) => {
-                self.hand_over(owner, row, n, live).await?;
-                Ok(Some(Registered::Settled))
+            (Err(ReplicationError::TooLate(_)), Some(replica)) => {
+                self.hand_off(replica, row, n, live).await?;
+                Ok(Some(Registration::Done))
             }
             (written, _) => written.map(|_| None),
         }
@@ -240,24 +240,24 @@ impl ExtentRegistrar {
 
     /// Hands an extent that is too late for a hint off to its replica immediately, and deletes it
     /// locally.
-    async fn hand_over(
+    async fn hand_off(
         &self,
-        owner: NodeId,
+        replica: NodeId,
         row: &RowKey,
         n: u8,
         live: Bytes,
     ) -> Result<(), ReplicationError> {
-        let pushed = self.push_extent(owner, row, &live).await;
+        let pushed = self.push_extent(replica, row, &live).await;
         pushed.map_err(|reason| ReplicationError::Unavailable {
             answered: 0,
             needed: 1,
             outcome: Outcome::Unknown,
             reason,
         })?;
-        self.context.coordinator.replicate(owner, row, n, live).await?;
+        self.context.coordinator.replicate(replica, row, n, live).await?;
         let mut batch = Batch::new();
         if let Some(extent) = extent_of(row) {
-            forget(&self.context.segments, extent, &mut batch);
+            delete_local_extent(&self.context.segments, extent, &mut batch);
         }
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
@@ -273,7 +273,7 @@ impl ExtentRegistrar {
     /// unreferenced.
     #[must_use]
     pub fn purged_extents(&self) -> BTreeMap<ExtentId, ExtentRecord> {
-        self.state.outlived.lock().clone()
+        self.state.purged.lock().clone()
     }
 
     /// Deletes the bytes of an unreferenced extent whose row was purged.
@@ -282,9 +282,9 @@ impl ExtentRegistrar {
     /// Returns an error if local storage fails.
     pub async fn delete_purged(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
-        forget(&self.context.segments, extent, &mut batch);
+        delete_local_extent(&self.context.segments, extent, &mut batch);
         self.context.coordinator.replica().rows().commit(batch).await?;
-        self.state.outlived.lock().remove(&extent);
+        self.state.purged.lock().remove(&extent);
         Ok(())
     }
 
@@ -296,33 +296,33 @@ impl ExtentRegistrar {
         record: &[u8],
     ) -> Result<(), String> {
         let on_read_error = |extent: ExtentId, chunk: u32, error: &StoreError| {
-            self.note_unserved(extent, chunk, error)
+            self.report_read_error(extent, chunk, error)
         };
         ExtentPusher::new(&self.context, &on_read_error).push_extent(replica, row, record).await
     }
 
     /// Reports that a read did not find an extent locally. If the extent has a live row on this
     /// node, a fetch is queued in the background.
-    pub(super) fn missed(&self, extent: ExtentId, routing: &Bytes) {
+    pub(super) fn report_missing(&self, extent: ExtentId, routing: &Bytes) {
         {
-            let mut looking = self.state.looking.lock();
-            let one_more = !routing.is_empty() && looking.len() < LOOKING_MAX;
-            if !one_more || !looking.insert(extent) {
+            let mut row_checks = self.state.row_checks.lock();
+            let can_check = !routing.is_empty() && row_checks.len() < ROW_CHECKS_MAX;
+            if !can_check || !row_checks.insert(extent) {
                 return;
             }
         }
         let (registrar, routing) = (self.clone(), routing.clone());
         let work = async move {
-            if let Err(error) = registrar.look_for(extent, routing).await {
+            if let Err(error) = registrar.queue_if_missing(extent, routing).await {
                 tracing::warn!(%extent, %error, "failed to queue a missing extent for repair");
             }
-            registrar.state.looking.lock().remove(&extent);
+            registrar.state.row_checks.lock().remove(&extent);
         };
         self.context.coordinator.site().tasks.spawn("missing extent", work.boxed()).detach();
     }
 
     /// Queues a fetch for a missing extent that has a live row and is not yet queued.
-    pub(super) async fn look_for(
+    pub(super) async fn queue_if_missing(
         &self,
         extent: ExtentId,
         routing: Bytes,
@@ -340,35 +340,35 @@ impl ExtentRegistrar {
 
     /// Reports that a local chunk could not be read, and queues the extent for repair if the chunk
     /// is corrupt.
-    pub(super) fn note_unserved(&self, extent: ExtentId, chunk: u32, error: &StoreError) {
+    pub(super) fn report_read_error(&self, extent: ExtentId, chunk: u32, error: &StoreError) {
         tracing::warn!(%extent, chunk, %error, "failed to read a chunk");
         if matches!(error, StoreError::Damaged { .. }) {
-            self.doubt(extent);
+            self.report_corrupt(extent);
         }
     }
 
     /// Marks an extent with a corrupt local chunk as suspect, and queues its repair in the
     /// background.
-    pub(super) fn doubt(&self, extent: ExtentId) {
-        if !self.context.companion.doubt(extent) {
+    pub(super) fn report_corrupt(&self, extent: ExtentId) {
+        if !self.context.hook.mark_suspect(extent) {
             return;
         }
         let registrar = self.clone();
         let work = async move {
-            if let Err(error) = registrar.queue_doubted(extent).await {
+            if let Err(error) = registrar.queue_suspect(extent).await {
                 // The next read or scrub detects the corruption again.
                 tracing::warn!(%extent, %error, "failed to queue a corrupt extent for repair");
-                registrar.context.companion.trust(extent);
+                registrar.context.hook.clear_suspect(extent);
             }
         };
         self.context.coordinator.site().tasks.spawn("doubted extent", Box::pin(work)).detach();
     }
 
-    async fn queue_doubted(&self, extent: ExtentId) -> Result<(), ReplicationError> {
+    async fn queue_suspect(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         match self.context.sealed_record(extent)? {
-            Some(record) => self.look_again(extent, record.routing.into()).await,
+            Some(record) => self.recheck_row(extent, record.routing.into()).await,
             None => {
-                self.context.companion.trust(extent);
+                self.context.hook.clear_suspect(extent);
                 Ok(())
             }
         }
@@ -376,7 +376,7 @@ impl ExtentRegistrar {
 
     /// Re-evaluates whether the bytes of a local extent row are present. Creates the row first if
     /// the extent is sealed but has no row.
-    pub(super) async fn look_again(
+    pub(super) async fn recheck_row(
         &self,
         extent: ExtentId,
         routing: Bytes,

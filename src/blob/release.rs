@@ -9,7 +9,7 @@ use crate::codec::encode_format;
 use crate::replication::{Level, NewWrite, ReplicationError, RowKey};
 
 use super::context::BlobContext;
-use super::extent::{ExtentRef, NewBytes, ObjectName, extent_row};
+use super::extent::{BlobWriteParams, ExtentRef, ObjectName, extent_row};
 use super::extent_row::ExtentRow;
 
 /// Permanently marks an extent as deleted in its row `row`. `n` is the replication factor of
@@ -24,9 +24,9 @@ pub(super) async fn free_extent(
     (object, n): (&ObjectName, usize),
 ) -> Result<(), ReplicationError> {
     let copies = u8::try_from(n).unwrap_or(u8::MAX);
-    let gone = ExtentRow::gone(extent.length, copies, Some(object.clone()));
+    let tombstone = ExtentRow::gone(extent.length, copies, Some(object.clone()));
     let record =
-        encode_format(&gone).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+        encode_format(&tombstone).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
     let begun = context.coordinator.site().now();
     let (record, inline, n) = (record.into(), Bytes::new(), extent.owners(n));
     let write = NewWrite { record, inline, n, level: Level::Strict, begun };
@@ -37,7 +37,7 @@ pub(super) async fn free_extent(
 pub(super) fn discard_extents(
     context: &Arc<BlobContext>,
     extents: Vec<ExtentRef>,
-    bytes: &NewBytes,
+    bytes: &BlobWriteParams,
 ) {
     if extents.is_empty() {
         return;

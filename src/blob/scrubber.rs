@@ -25,17 +25,17 @@ use crate::replication::ReplicationError;
 use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, StoreError, StoredExtent, Visit};
 use crate::types::ExtentId;
 
-use super::coded::FragmentRebuilder;
 use super::context::BlobContext;
-use super::extent::SHARE;
+use super::erasure::FragmentRebuilder;
+use super::extent::LOCAL_SLOT;
+use super::fetch_queue::FetchEntry;
 use super::registrar::ExtentRegistrar;
-use super::wanted::Wanted;
 
 static SCRUBBED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter("quorate_scrubbed_bytes_total", "Bytes of extents that the scrubber verified.")
 });
 
-static DAMAGED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+static CORRUPT: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_scrub_damaged_total",
         "Number of corrupt extents that the scrubber found.",
@@ -53,13 +53,13 @@ static ROUNDS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock
 const CURSOR_KEY: &[u8] = b"scrub_cursor";
 
 /// Number of extents or rows read per page.
-const PAGE: usize = 128;
+const PAGE_SIZE: usize = 128;
 
 /// Minimum pause. The pauses for small extents are accumulated until they reach it.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Delay before an aborted round resumes.
-const TRY_AGAIN: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// The worker state for periodically verifying every extent on this node.
 pub(super) struct Scrubber {
@@ -91,45 +91,47 @@ impl Scrubber {
 
     async fn scrub_next(&self, interval: Duration) -> NextStep {
         let clock = self.context.clock();
-        let begun = clock.monotonic();
+        let started = clock.monotonic();
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
             tracing::error!(%error, "scrub round failed");
-            return NextStep::after(TRY_AGAIN.min(interval)).telling(&scrubbed);
+            return NextStep::after(RETRY_DELAY.min(interval)).telling(&scrubbed);
         }
         ROUNDS.inc();
-        let spent = clock.monotonic().since(begun);
+        let spent = clock.monotonic().since(started);
         NextStep::after(interval.saturating_sub(spent).max(PAUSE_MIN))
     }
 
     async fn scrub_round(&self, interval: Duration) -> Result<(), ReplicationError> {
-        let wanted = self.scrub_rows().await?;
+        let unreadable = self.scrub_rows().await?;
         let rows = self.context.coordinator.replica().rows().clone();
         let cursor = rows.get(Family::Local, CURSOR_KEY)?;
         let mut after = cursor
             .and_then(|bytes| Some(ExtentId::from_bytes(bytes.as_ref().try_into().ok()?)))
-            .map(|extent| (extent, SHARE));
+            .map(|extent| (extent, LOCAL_SLOT));
         let clock = self.context.clock();
-        let mut owed = Duration::ZERO;
+        let mut pending_pause = Duration::ZERO;
         loop {
-            let page = self.context.segments.held(after, PAGE).await?;
-            let Some(last) = page.last().map(|held| (held.extent, held.fragment)) else { break };
+            let page = self.context.segments.held(after, PAGE_SIZE).await?;
+            let Some(last) = page.last().map(|stored| (stored.extent, stored.fragment)) else {
+                break;
+            };
             let total = self.context.segments.figures().live_bytes.max(1);
-            for held in page {
-                let bytes = self.scrub_extent(held, &wanted).await?;
+            for stored in page {
+                let bytes = self.scrub_extent(stored, &unreadable).await?;
                 let share = u128::from(bytes) * interval.as_millis() / u128::from(total);
-                owed += Duration::from_millis(u64::try_from(share).unwrap_or(0));
-                if owed >= PAUSE_MIN {
-                    clock.sleep(std::mem::take(&mut owed).min(interval)).await;
+                pending_pause += Duration::from_millis(u64::try_from(share).unwrap_or(0));
+                if pending_pause >= PAUSE_MIN {
+                    clock.sleep(std::mem::take(&mut pending_pause).min(interval)).await;
                 }
             }
-            self.note_cursor(Some(last.0)).await?;
+            self.save_cursor(Some(last.0)).await?;
             after = Some(last);
         }
-        self.note_cursor(None).await
+        self.save_cursor(None).await
     }
 
-    async fn note_cursor(&self, at: Option<ExtentId>) -> Result<(), ReplicationError> {
+    async fn save_cursor(&self, at: Option<ExtentId>) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         match at {
             Some(extent) => {
@@ -140,19 +142,19 @@ impl Scrubber {
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
-    /// Verifies one extent and returns its size in bytes. `wanted` holds the unreadable extents
+    /// Verifies one extent and returns its size in bytes. `unreadable` holds the unreadable extents
     /// that have a row.
     async fn scrub_extent(
         &self,
-        held: StoredExtent,
-        wanted: &BTreeSet<ExtentId>,
+        stored: StoredExtent,
+        unreadable: &BTreeSet<ExtentId>,
     ) -> Result<u64, ReplicationError> {
-        let (extent, fragment) = (held.extent, held.fragment);
+        let (extent, fragment) = (stored.extent, stored.fragment);
         match self.context.segments.verify(extent, fragment).await {
             Ok(None) => return Ok(0),
             Ok(Some(verified)) if verified.damaged.is_empty() => {
                 SCRUBBED.inc_by(verified.verified_bytes);
-                self.see_to_row(extent).await?;
+                self.check_registration(extent).await?;
                 return Ok(verified.verified_bytes);
             }
             // The disk is offline, and disk recovery already fetches all its extents.
@@ -160,24 +162,24 @@ impl Scrubber {
             Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        if self.context.sealed_record(extent)?.is_none() && !wanted.contains(&extent) {
+        if self.context.sealed_record(extent)?.is_none() && !unreadable.contains(&extent) {
             // This is an interrupted upload in a corrupt part of a segment, and it was never
             // registered. It is retained if a concurrent fetch has just sealed it.
             self.context.segments.forget_unsealed(extent, fragment).await?;
             return Ok(0);
         }
-        DAMAGED.inc();
+        CORRUPT.inc();
         tracing::warn!(%extent, "scrubber found a corrupt extent");
-        self.registrar.doubt(extent);
-        Ok(held.length.unwrap_or_default())
+        self.registrar.report_corrupt(extent);
+        Ok(stored.length.unwrap_or_default())
     }
 
     /// Registers an extent from the first release, which has no row until it is scrubbed. For an
     /// erasure-coded extent, also checks that no other replica has the same fragment.
-    async fn see_to_row(&self, extent: ExtentId) -> Result<(), ReplicationError> {
+    async fn check_registration(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         if record.coded.is_some() {
-            self.rebuilder.see_to_fragment(extent).await;
+            self.rebuilder.check_for_duplicate(extent).await;
         }
         if record.origin.is_some() {
             return Ok(());
@@ -194,13 +196,18 @@ impl Scrubber {
         while let Some(start) = from {
             let segments = self.context.segments.clone();
             let rows = self.context.coordinator.replica().rows();
-            let page = rows.scan_with(move |meta| lost_rows(meta, &segments, start)).await?;
+            let page =
+                rows.scan_with(move |meta| rows_without_bytes(meta, &segments, start)).await?;
             let (lost, next) = page;
             for row in lost {
                 suspects.extend(
-                    self.context.segments.find(row.extent, SHARE).is_err().then_some(row.extent),
+                    self.context
+                        .segments
+                        .find(row.extent, LOCAL_SLOT)
+                        .is_err()
+                        .then_some(row.extent),
                 );
-                self.registrar.look_for(row.extent, row.row.routing).await?;
+                self.registrar.queue_if_missing(row.extent, row.row.routing).await?;
             }
             from = next;
             clock.sleep(self.context.pause_after(0, 1).max(Duration::from_millis(5))).await;
@@ -211,23 +218,23 @@ impl Scrubber {
 
 /// Returns the rows in one page whose extents are missing locally, and the key at which the next
 /// page starts.
-fn lost_rows(
+fn rows_without_bytes(
     meta: &dyn MetaStore,
     segments: &Disks,
     start: Vec<u8>,
-) -> Result<(Vec<Wanted>, Option<Vec<u8>>), StoreError> {
+) -> Result<(Vec<FetchEntry>, Option<Vec<u8>>), StoreError> {
     let mut rows = Vec::new();
     let mut next = None;
     meta.scan(Family::ExtentRows, &KeyRange { start, end: None }, &mut |key, _| {
-        if rows.len() >= PAGE {
+        if rows.len() >= PAGE_SIZE {
             next = Some(key.to_vec());
             return Visit::Stop;
         }
-        rows.extend(Wanted::parse(key));
+        rows.extend(FetchEntry::parse(key));
         Visit::Next
     })?;
-    rows.retain(|row| match segments.find(row.extent, SHARE) {
-        Err(StoreError::Damaged { .. }) => !segments.is_out(row.extent, SHARE),
+    rows.retain(|row| match segments.find(row.extent, LOCAL_SLOT) {
+        Err(StoreError::Damaged { .. }) => !segments.is_out(row.extent, LOCAL_SLOT),
         found => matches!(found, Ok(None)),
     });
     Ok((rows, next))

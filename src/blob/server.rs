@@ -9,12 +9,12 @@ use crate::net::{BulkStream, HandlerError, Message};
 use crate::store::StoreError;
 use crate::types::ExtentId;
 
-use super::attached::keep_whole;
-use super::coded::{FragmentRebuilder, FragmentSource};
+use super::attached::store_attached;
 use super::context::BlobContext;
-use super::extent::{CHUNK_BYTES, HOP_CHUNKS, SHARE};
-use super::lane::{LaneError, reply_of};
-use super::pace::room_for;
+use super::erasure::{FragmentRebuilder, FragmentSource};
+use super::extent::{CHUNK_BYTES, LOCAL_SLOT, READ_BATCH_CHUNKS};
+use super::flow_control::wait_for_credit;
+use super::lane::{LaneError, lane_reply};
 use super::probe::ExtentProber;
 use super::registrar::ExtentRegistrar;
 use super::wire::{BlobReply, BlobRequest, PROBE_EXTENTS_MAX, PieceHeader};
@@ -48,33 +48,33 @@ impl BlobServer {
     /// Returns an error if the request is malformed or needs a stream, or if the node is shutting
     /// down.
     pub async fn serve_call(&self, request: Message) -> Result<Message, HandlerError> {
-        let refused = |reason: String| HandlerError::Refused(reason);
-        let decoded = decode_message(&request.body).map_err(|error| refused(error.to_string()))?;
+        let rejected = |reason: String| HandlerError::Refused(reason);
+        let decoded = decode_message(&request.body).map_err(|error| rejected(error.to_string()))?;
         let reply = match decoded {
             BlobRequest::PutWhole { extent, checksums, record } => {
                 let body = request.attachment;
                 let chunks = body.len().div_ceil(CHUNK_BYTES);
                 if checksums.len() != chunks {
-                    return Err(refused(format!(
+                    return Err(rejected(format!(
                         "the number of checksums ({}) does not match the number of chunks \
                          ({chunks})",
                         checksums.len()
                     )));
                 }
-                reply_of(keep_whole(&self.context, extent, &checksums, &body, record).await)
+                lane_reply(store_attached(&self.context, extent, &checksums, &body, record).await)
             }
-            BlobRequest::Holds { extent } => match self.context.holds(extent) {
+            BlobRequest::Holds { extent } => match self.context.has_extent(extent) {
                 true => BlobReply::Held,
                 false => BlobReply::NotHeld,
             },
             BlobRequest::Which { extent, rival } => {
-                match self.rebuilder.tell_which(extent, rival) {
+                match self.rebuilder.report_fragment(extent, rival) {
                     Some(fragment) => BlobReply::Keeps { fragment },
                     None => BlobReply::NotHeld,
                 }
             }
             BlobRequest::Probe { extents } if extents.len() > PROBE_EXTENTS_MAX => {
-                return Err(refused(format!("a probe has more than {PROBE_EXTENTS_MAX} extents")));
+                return Err(rejected(format!("a probe has more than {PROBE_EXTENTS_MAX} extents")));
             }
             BlobRequest::Probe { extents } => {
                 let states = ExtentProber::new(&self.context).local_states(extents).await;
@@ -82,7 +82,7 @@ impl BlobServer {
                 BlobReply::Probed { states: states.ok_or_else(stopping)? }
             }
             BlobRequest::Put { .. } | BlobRequest::Get { .. } | BlobRequest::Fragment { .. } => {
-                return Err(refused("this request must be sent on a bulk stream".into()));
+                return Err(rejected("this request must be sent on a bulk stream".into()));
             }
         };
         encode_message(&reply)
@@ -100,8 +100,8 @@ impl BlobServer {
             decode_message(&header).map_err(|error| HandlerError::Refused(error.to_string()))?;
         match request {
             BlobRequest::Put { extent } => self.serve_put(extent, stream).await,
-            BlobRequest::Get { extent, first, last, room, routing } => {
-                self.serve_get((extent, routing), (first, last), room, stream).await
+            BlobRequest::Get { extent, first, last, room: credit, routing } => {
+                self.serve_get((extent, routing), (first, last), credit, stream).await
             }
             BlobRequest::Fragment { extent, stripes } => {
                 self.fragments.serve_fragment(extent, stripes, stream).await
@@ -121,18 +121,19 @@ impl BlobServer {
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
         let failed = |reason: String| HandlerError::Failed(reason);
-        let arriving = self.context.arrive(extent);
-        let taken = self.take_pieces(extent, &mut stream).await;
-        drop(arriving);
-        if taken.is_err() {
-            self.context.segments.abandon(extent, SHARE);
+        let write_guard = self.context.begin_write(extent);
+        let received = self.receive_pieces(extent, &mut stream).await;
+        drop(write_guard);
+        if received.is_err() {
+            self.context.segments.abandon(extent, LOCAL_SLOT);
         }
-        let body = encode_message(&reply_of(taken)).map_err(|error| failed(error.to_string()))?;
+        let body =
+            encode_message(&lane_reply(received)).map_err(|error| failed(error.to_string()))?;
         stream.sender.send(body.into()).await.map_err(|error| failed(error.to_string()))?;
         stream.sender.finish().await.map_err(|error| failed(error.to_string()))
     }
 
-    async fn take_pieces(
+    async fn receive_pieces(
         &self,
         extent: ExtentId,
         stream: &mut BulkStream,
@@ -144,10 +145,14 @@ impl BlobServer {
             let payload = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
             match PieceHeader::decode(&header) {
                 Some(PieceHeader::Chunk { number, crc }) if payload.len() <= CHUNK_BYTES => {
-                    self.context.segments.append(extent, SHARE, number, crc, payload).await?;
+                    self.context.segments.append(extent, LOCAL_SLOT, number, crc, payload).await?;
                 }
                 Some(PieceHeader::Seal { chunks }) => {
-                    return Ok(self.context.segments.seal(extent, SHARE, chunks, payload).await?);
+                    return Ok(self
+                        .context
+                        .segments
+                        .seal(extent, LOCAL_SLOT, chunks, payload)
+                        .await?);
                 }
                 _ => return Err(LaneError::Failed("malformed chunk or seal".into())),
             }
@@ -158,11 +163,11 @@ impl BlobServer {
         &self,
         (extent, routing): (ExtentId, Bytes),
         (first, last): (u32, u32),
-        mut room: u32,
+        mut credit: u32,
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
         let failed = |error: crate::net::PeerError| HandlerError::Failed(error.to_string());
-        if self.context.own_coded(extent).is_some() {
+        if self.context.local_fragment_record(extent).is_some() {
             // The reader expects a full replica and would mistake this fragment for the whole
             // extent.
             let missing = PieceHeader::Missing.encode();
@@ -171,17 +176,19 @@ impl BlobServer {
         }
         let mut number = first;
         while number <= last {
-            if number >= room {
-                room = room_for(number, &mut *stream.receiver).await?;
+            if number >= credit {
+                credit = wait_for_credit(number, &mut *stream.receiver).await?;
             }
-            let until = last.saturating_add(1).min(number.saturating_add(HOP_CHUNKS)).min(room);
-            let chunks = match self.context.segments.read_many(extent, SHARE, number..until).await {
-                Ok(Some(chunks)) if !chunks.is_empty() => chunks,
-                Ok(_) => vec![],
-                Err(error) => vec![Err(error)],
-            };
+            let until =
+                last.saturating_add(1).min(number.saturating_add(READ_BATCH_CHUNKS)).min(credit);
+            let chunks =
+                match self.context.segments.read_many(extent, LOCAL_SLOT, number..until).await {
+                    Ok(Some(chunks)) if !chunks.is_empty() => chunks,
+                    Ok(_) => vec![],
+                    Err(error) => vec![Err(error)],
+                };
             if chunks.is_empty() {
-                self.registrar.missed(extent, &routing);
+                self.registrar.report_missing(extent, &routing);
                 let missing = PieceHeader::Missing.encode();
                 stream.sender.send(missing).await.map_err(failed)?;
                 break;
@@ -194,8 +201,8 @@ impl BlobServer {
                         number += 1;
                     }
                     Err(error) => {
-                        self.registrar.note_unserved(extent, number, &error);
-                        stream.sender.send(in_place_of(&error)?).await.map_err(failed)?;
+                        self.registrar.report_read_error(extent, number, &error);
+                        stream.sender.send(error_header(&error)?).await.map_err(failed)?;
                         return stream.sender.finish().await.map_err(failed);
                     }
                 }
@@ -207,7 +214,7 @@ impl BlobServer {
 
 /// Returns the header to send instead of an unreadable chunk. An error other than corruption aborts
 /// the transfer, because the chunk may be intact.
-fn in_place_of(error: &StoreError) -> Result<Bytes, HandlerError> {
+fn error_header(error: &StoreError) -> Result<Bytes, HandlerError> {
     match error {
         StoreError::Damaged { .. } => Ok(PieceHeader::Damaged.encode()),
         error => Err(HandlerError::Failed(error.to_string())),

@@ -15,12 +15,13 @@ use crate::store::{Disks, Family, StoreError};
 use crate::types::{ByteCount, ExtentId, NodeId};
 
 use super::attached::put_attached;
-use super::coded::{FragmentRebuilder, FragmentSource};
 use super::compaction::{Compactor, node_used_percent};
 use super::context::BlobContext;
-use super::disk_care::DiskRecovery;
+use super::disk_recovery::DiskRecovery;
+use super::erasure::{FragmentRebuilder, FragmentSource};
 use super::error::BlobError;
-use super::extent::{ExtentRef, NewBytes, ObjectName};
+use super::extent::{BlobWriteParams, ExtentRef, ObjectName};
+use super::fetch_queue::ExtentWriteHook;
 use super::fetcher::ExtentFetcher;
 use super::probe::ExtentProber;
 use super::reader::BlobReader;
@@ -28,8 +29,7 @@ use super::registrar::ExtentRegistrar;
 use super::release::{discard_extents, free_extent};
 use super::scrubber::Scrubber;
 use super::server::BlobServer;
-use super::stranded::{Blocked, Reference, Stranded, StrandedExtent};
-use super::wanted::ExtentCompanion;
+use super::stranded::{BlockedOperation, Reference, StrandedExtent, StrandedSet};
 use super::writer::BlobWriter;
 
 /// Maximum number of acknowledged attached bodies (up to 1 MiB each) that are still being sent to a
@@ -38,7 +38,7 @@ const LATE_BODIES_MAX: usize = 48;
 
 /// Settings for background scrubbing and repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UpkeepSettings {
+pub struct BlobRepairSettings {
     /// The period in which the scrubber verifies every extent once. Zero disables scrubbing.
     /// Default: 14 days.
     pub scrub_interval: Duration,
@@ -47,7 +47,7 @@ pub struct UpkeepSettings {
     pub fetch_rate: Option<ByteCount>,
 }
 
-impl Default for UpkeepSettings {
+impl Default for BlobRepairSettings {
     fn default() -> Self {
         Self { scrub_interval: Duration::from_secs(14 * 24 * 3600), fetch_rate: None }
     }
@@ -74,18 +74,18 @@ struct Components {
 }
 
 impl Blobs {
-    /// Creates the service. Extents are stored in `segments` and placed by the layout of `coordinator`, and `companion` is
+    /// Creates the service. Extents are stored in `segments` and placed by the layout of `coordinator`, and `hook` is
     /// the write hook of the extent table. All downloads together buffer at most `read_ahead` bytes, and the hot range
     /// cache gets half as much.
     #[must_use]
     pub fn new(
         coordinator: Coordinator,
         segments: Disks,
-        companion: Arc<ExtentCompanion>,
-        settings: UpkeepSettings,
+        hook: Arc<ExtentWriteHook>,
+        settings: BlobRepairSettings,
         read_ahead: ByteCount,
     ) -> Self {
-        let context = Arc::new(BlobContext::new(coordinator.clone(), segments, companion));
+        let context = Arc::new(BlobContext::new(coordinator.clone(), segments, hook));
         let registrar = ExtentRegistrar::new(&context);
         let reader = BlobReader::new(&context, &registrar, read_ahead);
         let fragments = FragmentSource::new(&context, &registrar);
@@ -170,7 +170,7 @@ impl Blobs {
 
     /// Starts writing a body of unknown length.
     #[must_use]
-    pub fn writer(&self, bytes: NewBytes) -> BlobWriter {
+    pub fn writer(&self, bytes: BlobWriteParams) -> BlobWriter {
         BlobWriter::new(&self.inner.context, &self.inner.reader, bytes)
     }
 
@@ -178,7 +178,11 @@ impl Blobs {
     ///
     /// # Errors
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
-    pub async fn put_attached(&self, bytes: NewBytes, body: Bytes) -> Result<ExtentRef, BlobError> {
+    pub async fn put_attached(
+        &self,
+        bytes: BlobWriteParams,
+        body: Bytes,
+    ) -> Result<ExtentRef, BlobError> {
         put_attached(&self.inner.context, &self.inner.late_bodies, bytes, body).await
     }
 
@@ -196,7 +200,7 @@ impl Blobs {
     }
 
     /// Frees, in the background, extents that were written for `bytes` and were never referenced.
-    pub(crate) fn discard(&self, extents: Vec<ExtentRef>, bytes: &NewBytes) {
+    pub(crate) fn discard(&self, extents: Vec<ExtentRef>, bytes: &BlobWriteParams) {
         discard_extents(&self.inner.context, extents, bytes);
     }
 
@@ -231,29 +235,31 @@ impl Blobs {
         let now = self.coordinator.site().clock.monotonic();
         self.stranded().record_reference(extent, reference, now, |blocked, row, partition| {
             match blocked {
-                Blocked::Fetch => {
+                BlockedOperation::Fetch => {
                     let rows = self.coordinator.replica().rows();
                     matches!(rows.newest(Family::Fetches, &row.stored(partition)), Ok(Some(_)))
                 }
-                Blocked::Handoff => self.inner.context.own_coded(extent).is_some(),
+                BlockedOperation::Handoff => {
+                    self.inner.context.local_fragment_record(extent).is_some()
+                }
             }
         });
     }
 
-    fn stranded(&self) -> &Stranded {
-        &self.inner.context.companion.stranded
+    fn stranded(&self) -> &StrandedSet {
+        &self.inner.context.hook.stranded
     }
 }
 
 impl ExtentPusher for Blobs {
     fn push(
         &self,
-        owner: NodeId,
+        replica: NodeId,
         row: RowKey,
         record: Bytes,
     ) -> BoxFuture<'static, Result<(), String>> {
         let registrar = self.registrar().clone();
-        async move { registrar.push_extent(owner, &row, &record).await }.boxed()
+        async move { registrar.push_extent(replica, &row, &record).await }.boxed()
     }
 
     fn unreferenced_rows(&self, partition: Partition) -> u64 {

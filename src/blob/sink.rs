@@ -8,13 +8,13 @@ use crate::codec::Crc32c;
 use crate::store::{Disks, StoreError};
 use crate::types::{ByteCount, ExtentId};
 
-use super::extent::{CHUNK_BYTES, ExtentRef, SHARE, chunk_at};
-use super::outbox::Outbox;
+use super::extent::{CHUNK_BYTES, ExtentRef, LOCAL_SLOT, chunk_at};
+use super::read_ahead::ChunkSender;
 
 /// The destination of verified chunks.
 pub(super) enum Sink<'a> {
     /// A client, which receives the chunks trimmed to its requested range.
-    Client(&'a Outbox),
+    Client(&'a ChunkSender),
     /// The local segment log, which receives whole chunks with their checksums.
     Log { segments: &'a Disks, extent: ExtentId, failure: Option<StoreError> },
 }
@@ -34,23 +34,29 @@ impl<'a> Sink<'a> {
 
     /// Waits until the sink can accept `least` chunks, or as many as it will offer for now, and
     /// returns that number. The capacity is not reserved.
-    pub(super) async fn room(&self, least: u32) -> u32 {
+    pub(super) async fn capacity(&self, least: u32) -> u32 {
         match self {
-            Self::Client(outbox) => outbox.room(least).await,
+            Self::Client(sender) => sender.credit(least).await,
             // The segment log applies its own backpressure at the speed of the disk.
             Self::Log { .. } => u32::MAX,
         }
     }
 
     /// Accepts a chunk. Returns false if the sink accepts no more.
-    async fn take(&mut self, number: u32, crc: Crc32c, payload: Bytes, cut: Range<usize>) -> bool {
+    async fn accept(
+        &mut self,
+        number: u32,
+        crc: Crc32c,
+        payload: Bytes,
+        slice: Range<usize>,
+    ) -> bool {
         match self {
-            Self::Client(outbox) => {
-                outbox.send(payload.slice(cut)).await;
+            Self::Client(sender) => {
+                sender.send(payload.slice(slice)).await;
                 true
             }
             Self::Log { segments, extent, failure } => {
-                let appended = segments.append(*extent, SHARE, number, crc, payload).await;
+                let appended = segments.append(*extent, LOCAL_SLOT, number, crc, payload).await;
                 *failure = appended.err();
                 failure.is_none()
             }
@@ -60,71 +66,71 @@ impl<'a> Sink<'a> {
 
 /// An extent with the routing key that determines its replicas.
 #[derive(Clone, Debug)]
-pub(crate) struct Placed {
+pub(crate) struct PlacedExtent {
     pub(crate) extent: ExtentRef,
     pub(crate) routing: Bytes,
 }
 
 /// The position of a read within one extent.
-pub(super) struct Progress {
+pub(super) struct ReadProgress {
     pub(super) extent: ExtentRef,
     range: Range<u64>,
-    upcoming: u32,
+    next_chunk: u32,
     pub(super) last: u32,
 }
 
-impl Progress {
+impl ReadProgress {
     /// Starts a read of `range`, which must be non-empty and within the extent.
     pub(super) fn new(extent: ExtentRef, range: Range<u64>) -> Self {
-        let (upcoming, last) = (chunk_at(range.start), chunk_at(range.end.saturating_sub(1)));
-        Self { extent, range, upcoming, last }
+        let (next_chunk, last) = (chunk_at(range.start), chunk_at(range.end.saturating_sub(1)));
+        Self { extent, range, next_chunk, last }
     }
 
     /// Returns the numbers of the remaining chunks.
     pub(super) fn chunks(&self) -> Range<u32> {
-        self.upcoming..self.last.saturating_add(1)
+        self.next_chunk..self.last.saturating_add(1)
     }
 
     /// Returns the untrimmed size of the remaining chunks.
-    pub(super) fn bytes_to_come(&self) -> ByteCount {
+    pub(super) fn remaining_bytes(&self) -> ByteCount {
         let start_of = |chunk| (u64::from(chunk) * CHUNK_BYTES as u64).min(self.extent.length);
-        ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.upcoming)))
+        ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.next_chunk)))
     }
 
     /// Returns the number of the next chunk, if any remain.
     pub(super) fn next(&self) -> Option<u32> {
-        (self.upcoming <= self.last).then_some(self.upcoming)
+        (self.next_chunk <= self.last).then_some(self.next_chunk)
     }
 
     /// Trims the next chunk to the range and sends it to `sink`. Returns false if the sink accepts
     /// no more.
-    pub(super) async fn pass(
+    pub(super) async fn forward(
         &mut self,
         (crc, payload): (Crc32c, Bytes),
         sink: &mut Sink<'_>,
     ) -> Result<bool, String> {
-        let number = self.upcoming;
-        let cut = self.advance(&payload)?;
-        Ok(sink.take(number, crc, payload, cut).await)
+        let number = self.next_chunk;
+        let slice = self.advance(&payload)?;
+        Ok(sink.accept(number, crc, payload, slice).await)
     }
 
     /// Advances past the next chunk, and returns the part of it that is within the range.
     pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
-        let start = u64::from(self.upcoming) * CHUNK_BYTES as u64;
-        let whole = (self.extent.length - start).min(CHUNK_BYTES as u64);
-        if payload.len() as u64 != whole {
+        let start = u64::from(self.next_chunk) * CHUNK_BYTES as u64;
+        let expected_length = (self.extent.length - start).min(CHUNK_BYTES as u64);
+        if payload.len() as u64 != expected_length {
             return Err(format!(
                 "chunk {} has an unexpected length of {} bytes",
-                self.upcoming,
+                self.next_chunk,
                 payload.len()
             ));
         }
         let from = self.range.start.saturating_sub(start);
-        let to = (self.range.end - start).min(whole);
+        let to = (self.range.end - start).min(expected_length);
         let (Ok(from), Ok(to)) = (usize::try_from(from), usize::try_from(to)) else {
             return Err("the chunk is too large to fit in memory".into());
         };
-        self.upcoming += 1;
+        self.next_chunk += 1;
         Ok(from..to)
     }
 }

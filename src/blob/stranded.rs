@@ -60,7 +60,7 @@ pub enum Reference {
 
 /// The operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Blocked {
+pub(super) enum BlockedOperation {
     Fetch,
     Handoff,
 }
@@ -69,14 +69,15 @@ struct Entry {
     stranded: StrandedExtent,
     row: RowKey,
     partition: Partition,
-    blocked: Blocked,
+    blocked: BlockedOperation,
     /// The result of the last reference check, and the time at which that result was first seen.
     checked: Option<(Reference, Monotonic)>,
 }
 
 impl Entry {
     fn is_unfetchable(&self, reference: Reference) -> bool {
-        self.blocked == Blocked::Fetch && self.checked.is_some_and(|(found, _)| found == reference)
+        self.blocked == BlockedOperation::Fetch
+            && self.checked.is_some_and(|(found, _)| found == reference)
     }
 }
 
@@ -107,12 +108,12 @@ impl Entries {
 
 /// This node's stranded extents. The set is in memory only: failed fetches rebuild it after a restart.
 #[derive(Default)]
-pub(super) struct Stranded {
+pub(super) struct StrandedSet {
     entries: Mutex<Entries>,
     pub(super) added: Arc<Notify>,
 }
 
-impl Stranded {
+impl StrandedSet {
     /// Stops tracking an extent that was fetched or deleted.
     pub(super) fn remove(&self, extent: ExtentId) {
         self.entries.lock().remove(extent);
@@ -140,7 +141,7 @@ impl Stranded {
         &self,
         (row, partition): (&RowKey, Partition),
         record: &ExtentRow,
-        blocked: Blocked,
+        blocked: BlockedOperation,
     ) {
         let (Some(id), Some(object)) = (extent_of(row), record.object.clone()) else { return };
         let mut entries = self.entries.lock();
@@ -184,7 +185,7 @@ impl Stranded {
         extent: ExtentId,
         reference: Reference,
         now: Monotonic,
-        is_still_stranded: impl FnOnce(Blocked, &RowKey, Partition) -> bool,
+        is_still_stranded: impl FnOnce(BlockedOperation, &RowKey, Partition) -> bool,
     ) {
         let mut entries = self.entries.lock();
         let Some(mut entry) = entries.remove(extent) else { return };

@@ -26,7 +26,7 @@ pub(crate) enum BlobRequest {
     /// Writes an extent. Its chunks and then its seal follow on the stream.
     Put { extent: ExtentId },
     /// Reads chunks `first` to `last` (inclusive) of an extent with the routing key `routing`. The
-    /// server may send the chunks below `room` immediately, and must wait for a [`RoomUpTo`]
+    /// server may send the chunks below `room` immediately, and must wait for a [`ChunkCredit`]
     /// message before it sends the others.
     Get {
         extent: ExtentId,
@@ -44,7 +44,7 @@ pub(crate) enum BlobRequest {
     Holds { extent: ExtentId },
     /// Queries which fragment the node stores. If `rival` has the same fragment, one of the two
     /// nodes must switch to another.
-    Which { extent: ExtentId, rival: Option<Rival> },
+    Which { extent: ExtentId, rival: Option<FragmentClaim> },
     /// Reads the node's fragment for a half-open range of stripes.
     Fragment { extent: ExtentId, stripes: (u32, u32) },
     /// Queries what the node stores of each of these extents.
@@ -53,7 +53,7 @@ pub(crate) enum BlobRequest {
 
 /// A replica and the fragment that it stores, sent to detect duplicate fragments.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Rival {
+pub(crate) struct FragmentClaim {
     pub(crate) node: NodeId,
     pub(crate) fragment: u8,
 }
@@ -94,9 +94,9 @@ const fn for_all() -> u32 {
 /// A flow control message from a reader, which grants credit for all chunks below this number. To
 /// grant all remaining chunks, the reader closes its side of the stream instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RoomUpTo(pub(crate) u32);
+pub(crate) struct ChunkCredit(pub(crate) u32);
 
-impl RoomUpTo {
+impl ChunkCredit {
     pub(crate) fn encode(self) -> Bytes {
         Bytes::copy_from_slice(&self.0.to_le_bytes())
     }
@@ -155,7 +155,7 @@ mod tests {
     use crate::codec::Crc32c;
 
     #[test]
-    fn piece_headers_survive_the_way() {
+    fn piece_headers_round_trip() {
         for header in [
             PieceHeader::Chunk { number: 7, crc: Crc32c(99) },
             PieceHeader::Seal { chunks: 256 },

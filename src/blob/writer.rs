@@ -36,11 +36,11 @@ use crate::net::SILENCE_POLL_INTERVAL;
 use crate::replication::{Level, ReplicaPlan, ReplicationError};
 use crate::types::{Code, ExtentId, FailureCause, NodeId};
 
-use super::coded::{Coding, Stripes, needed_for, wanted_for};
 use super::context::BlobContext;
+use super::erasure::{StripeEncoder, Stripes, fragment_write_quorum, zone_safe_fragment_count};
 use super::error::BlobError;
-use super::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes};
-use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, too_few};
+use super::extent::{BlobWriteParams, CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef};
+use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
 use super::reader::BlobReader;
 use super::release::discard_extents;
 use super::wire::STALL_MAX;
@@ -49,13 +49,13 @@ use super::wire::STALL_MAX;
 const SEALING_MAX: usize = 2;
 
 /// Maximum number of extent ids generated in search of one whose replicas are all up.
-const DRAWS_MAX: usize = 16;
+const ID_ATTEMPTS_MAX: usize = 16;
 
 /// How long to wait for the last fragment if the extent needs it to survive the loss of a zone.
-const LAST_FRAGMENT_MAX: Duration = Duration::from_secs(3);
+const LAST_FRAGMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The write of one extent to its replicas.
-struct Flight {
+struct ExtentWrite {
     context: Arc<BlobContext>,
     id: ExtentId,
     plan: ReplicaPlan,
@@ -64,16 +64,16 @@ struct Flight {
     /// Number of seals required to avoid copying the extent to replicas. It is at least `needed`.
     wanted: usize,
     /// The stripe encoder, or `None` if the extent is replicated.
-    coding: Option<Coding>,
+    encoder: Option<StripeEncoder>,
     length: u64,
     chunks: u32,
     lanes: Vec<Lane>,
     errors: Vec<(NodeId, FailureCause)>,
     /// All pieces sent so far, for replay to a fallback node. It is `None` once they exceed the
     /// capacity of a lane.
-    early: Option<Vec<Piece>>,
+    replay: Option<Vec<Piece>>,
     /// Live fallback nodes that can take over a lane, in order of preference.
-    spare: VecDeque<NodeId>,
+    fallbacks: VecDeque<NodeId>,
     /// Whether the seal has been sent and no background task is tracking the remaining lanes yet.
     is_sealing: bool,
 }
@@ -84,19 +84,23 @@ pub struct BlobWriter {
     context: Arc<BlobContext>,
     /// The reader for erasure-coded extents that must be copied to replicas.
     reader: BlobReader,
-    bytes: NewBytes,
+    bytes: BlobWriteParams,
     pending: BytesMut,
     /// The first chunks of the next extent, buffered until it is known whether they fill a stripe.
     first: Vec<Bytes>,
-    current: Option<Flight>,
-    sealing: Vec<Flight>,
+    current: Option<ExtentWrite>,
+    sealing: Vec<ExtentWrite>,
     written: Vec<ExtentRef>,
     /// Written extents that have fewer durable fragments than they need to stay erasure-coded.
     incomplete: BTreeSet<ExtentId>,
 }
 
 impl BlobWriter {
-    pub(super) fn new(context: &Arc<BlobContext>, reader: &BlobReader, bytes: NewBytes) -> Self {
+    pub(super) fn new(
+        context: &Arc<BlobContext>,
+        reader: &BlobReader,
+        bytes: BlobWriteParams,
+    ) -> Self {
         Self {
             context: Arc::clone(context),
             reader: reader.clone(),
@@ -161,7 +165,7 @@ impl BlobWriter {
 
     /// Copies the bytes of `extent` into a new, replicated extent.
     async fn copy_to_replicas(&mut self, extent: ExtentRef) -> Result<ExtentRef, BlobError> {
-        let bytes = NewBytes { code: None, ..self.bytes.clone() };
+        let bytes = BlobWriteParams { code: None, ..self.bytes.clone() };
         let mut writer = Self::new(&self.context, &self.reader, bytes);
         let mut pieces = self.reader.read(&[extent], self.bytes.n, 0..extent.length);
         while let Some(piece) = pieces.next().await {
@@ -176,7 +180,7 @@ impl BlobWriter {
     }
 
     async fn await_oldest(&mut self) -> Result<(), BlobError> {
-        let Sealed { extent, is_complete } = self.sealing.remove(0).sealed().await?;
+        let WrittenExtent { extent, is_complete } = self.sealing.remove(0).wait_for_seals().await?;
         self.written.push(extent);
         if !is_complete {
             self.incomplete.insert(extent.id);
@@ -200,15 +204,15 @@ impl BlobWriter {
     }
 
     async fn push_chunk(&mut self, chunk: Bytes) -> Result<(), BlobError> {
-        let full = |flight: &Flight| flight.length + chunk.len() as u64 > EXTENT_BYTES_MAX;
+        let full = |write: &ExtentWrite| write.length + chunk.len() as u64 > EXTENT_BYTES_MAX;
         if self.current.as_ref().is_some_and(full) {
             self.seal_current().await?;
         }
-        if let Some(flight) = &mut self.current {
-            return flight.send_chunk(chunk).await;
+        if let Some(write) = &mut self.current {
+            return write.send_chunk(chunk).await;
         }
         self.first.push(chunk);
-        if Coding::is_worth_it(&self.bytes, self.first.len()) {
+        if StripeEncoder::has_enough_chunks(&self.bytes, self.first.len()) {
             self.begin_extent().await?;
         }
         Ok(())
@@ -217,20 +221,21 @@ impl BlobWriter {
     /// Starts an extent with the buffered chunks.
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first = std::mem::take(&mut self.first);
-        let code = self.bytes.code.filter(|_| Coding::is_worth_it(&self.bytes, first.len()));
-        let flight = self.current.insert(Flight::open(&self.context, &self.bytes, code)?);
+        let code =
+            self.bytes.code.filter(|_| StripeEncoder::has_enough_chunks(&self.bytes, first.len()));
+        let write = self.current.insert(ExtentWrite::open(&self.context, &self.bytes, code)?);
         for chunk in first {
-            flight.send_chunk(chunk).await?;
+            write.send_chunk(chunk).await?;
         }
         Ok(())
     }
 
     async fn seal_current(&mut self) -> Result<(), BlobError> {
-        let Some(mut flight) = self.current.take() else {
+        let Some(mut write) = self.current.take() else {
             return Ok(());
         };
-        flight.send_seal(&self.bytes).await?;
-        self.sealing.push(flight);
+        write.send_seal(&self.bytes).await?;
+        self.sealing.push(write);
         if self.sealing.len() > SEALING_MAX {
             self.await_oldest().await?;
         }
@@ -242,13 +247,13 @@ impl Drop for BlobWriter {
     /// Frees the written extents. After a successful `finish`, none are left here.
     fn drop(&mut self) {
         let sealing = self.sealing.iter();
-        let sealing = sealing.map(Flight::extent);
-        let unnamed: Vec<ExtentRef> = self.written.iter().copied().chain(sealing).collect();
-        discard_extents(&self.context, unnamed, &self.bytes);
+        let sealing = sealing.map(ExtentWrite::extent);
+        let unreferenced: Vec<ExtentRef> = self.written.iter().copied().chain(sealing).collect();
+        discard_extents(&self.context, unreferenced, &self.bytes);
     }
 }
 
-impl Drop for Flight {
+impl Drop for ExtentWrite {
     /// Schedules repair for an extent that is abandoned while sealing. Only some replicas may have
     /// sealed it, and their rows stay live until garbage collection identifies the extent as an
     /// orphan.
@@ -259,86 +264,93 @@ impl Drop for Flight {
     }
 }
 
-impl Flight {
+impl ExtentWrite {
     /// Opens a lane to each replica of a new extent. If too few nodes are available for `code`, the
     /// extent is replicated instead.
     fn open(
         context: &Arc<BlobContext>,
-        bytes: &NewBytes,
+        bytes: &BlobWriteParams,
         code: Option<Code>,
     ) -> Result<Self, BlobError> {
         let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
             // Fragments never go to fallback nodes, because a missing fragment can be rebuilt.
-            let drawn = Drawn::new(context, code.fragments(), Level::Strict)?;
-            let zone_load = context.coordinator.layout()?.zone_load(drawn.plan.partition, code);
-            let quorums = (needed_for(code, bytes.level), wanted_for(code, bytes, zone_load));
-            let is_enough = drawn.plan.owners.len() == code.fragments()
-                && code.fragments() - drawn.down >= quorums.1;
-            Ok::<_, BlobError>(is_enough.then_some((drawn, quorums, Some(Coding::new(code)))))
+            let placement = Placement::new(context, code.fragments(), Level::Strict)?;
+            let zone_load = context.coordinator.layout()?.zone_load(placement.plan.partition, code);
+            let quorums = (
+                fragment_write_quorum(code, bytes.level),
+                zone_safe_fragment_count(code, bytes, zone_load),
+            );
+            let is_enough = placement.plan.owners.len() == code.fragments()
+                && code.fragments() - placement.down >= quorums.1;
+            Ok::<_, BlobError>(is_enough.then_some((
+                placement,
+                quorums,
+                Some(StripeEncoder::new(code)),
+            )))
         });
-        let (Drawn { id, plan, .. }, (needed, wanted), coding) = match coded.transpose()?.flatten()
-        {
-            Some(coded) => coded,
-            None => {
-                let drawn = Drawn::new(context, bytes.n, bytes.level)?;
-                let needed = drawn.plan.writes();
-                (drawn, (needed, needed), None)
-            }
-        };
-        let spare = context.living(&plan.fallbacks).into();
-        let early = plan.level.is_sloppy().then(Vec::new);
-        let mut flight = Self {
+        let (Placement { id, plan, .. }, (needed, wanted), encoder) =
+            match coded.transpose()?.flatten() {
+                Some(coded) => coded,
+                None => {
+                    let placement = Placement::new(context, bytes.n, bytes.level)?;
+                    let needed = placement.plan.writes();
+                    (placement, (needed, needed), None)
+                }
+            };
+        let fallbacks = context.live_nodes(&plan.fallbacks).into();
+        let replay = plan.level.is_sloppy().then(Vec::new);
+        let mut write = Self {
             context: Arc::clone(context),
             id,
             plan,
             needed,
             wanted,
-            coding,
+            encoder,
             length: 0,
             chunks: 0,
             lanes: Vec::new(),
             errors: Vec::new(),
-            early,
-            spare,
+            replay,
+            fallbacks,
             is_sealing: false,
         };
-        flight.open_lanes();
-        Ok(flight)
+        write.open_lanes();
+        Ok(write)
     }
 
     /// Returns the reference to this extent that an object record stores.
     fn extent(&self) -> ExtentRef {
-        let code = self.coding.as_ref().map(|coding| coding.code);
+        let code = self.encoder.as_ref().map(|encoder| encoder.code);
         ExtentRef { id: self.id, length: self.length, code }
     }
 
-    fn lane_to(&self, place: usize, owner: NodeId) -> Lane {
-        let fragment = self.coding.as_ref().and_then(|_| u8::try_from(place + 1).ok());
-        Lane::open(&self.context, self.id, owner, None, fragment.unwrap_or(0))
+    fn lane_to(&self, position: usize, replica: NodeId) -> Lane {
+        let fragment = self.encoder.as_ref().and_then(|_| u8::try_from(position + 1).ok());
+        Lane::open(&self.context, self.id, replica, None, fragment.unwrap_or(0))
     }
 
     fn open_lanes(&mut self) {
-        let owners = self.plan.owners.clone();
-        let alive = owners.iter().filter(|&&owner| !is_down(&self.context, owner)).count();
-        for (place, owner) in owners.into_iter().enumerate() {
-            if !is_down(&self.context, owner) {
-                self.lanes.push(self.lane_to(place, owner));
-            } else if let Some(lane) = self.substitute(owner) {
+        let replicas = self.plan.owners.clone();
+        let alive = replicas.iter().filter(|&&replica| !is_down(&self.context, replica)).count();
+        for (position, replica) in replicas.into_iter().enumerate() {
+            if !is_down(&self.context, replica) {
+                self.lanes.push(self.lane_to(position, replica));
+            } else if let Some(lane) = self.substitute(replica) {
                 self.lanes.push(lane);
             } else if alive >= self.needed {
-                self.errors.push((owner, FailureCause::Down));
+                self.errors.push((replica, FailureCause::Down));
             } else {
-                self.lanes.push(self.lane_to(place, owner));
+                self.lanes.push(self.lane_to(position, replica));
             }
         }
     }
 
-    /// Opens a lane to a fallback node for `owner`, and replays all pieces sent so far.
-    fn substitute(&mut self, owner: NodeId) -> Option<Lane> {
-        let early = self.early.as_ref()?;
-        let node = self.spare.pop_front()?;
-        let lane = Lane::open(&self.context, self.id, node, Some(owner), 0);
-        for piece in early {
+    /// Opens a lane to a fallback node for `replica`, and replays all pieces sent so far.
+    fn substitute(&mut self, replica: NodeId) -> Option<Lane> {
+        let replay = self.replay.as_ref()?;
+        let node = self.fallbacks.pop_front()?;
+        let lane = Lane::open(&self.context, self.id, node, Some(replica), 0);
+        for piece in replay {
             // The queue has capacity, because the replay buffer is never larger than a lane.
             lane.queue.try_send(piece.clone()).ok()?;
         }
@@ -350,40 +362,40 @@ impl Flight {
         let number = self.chunks;
         self.chunks += 1;
         self.length += chunk.len() as u64;
-        if let Some(coding) = &mut self.coding {
-            let piece = coding.take(crc, chunk);
-            let is_full = coding.is_full();
+        if let Some(encoder) = &mut self.encoder {
+            let piece = encoder.push_chunk(crc, chunk);
+            let is_full = encoder.is_full();
             self.send_fragments(vec![piece]).await?;
             return if is_full { self.end_stripe().await } else { Ok(()) };
         }
         let piece = Piece::Chunk { number, crc, payload: chunk };
         self.send_all(&|_| Some(piece.clone())).await?;
-        match &mut self.early {
+        match &mut self.replay {
             // One queue slot is reserved for the seal.
-            Some(early) if early.len() + 1 < LANE_CHUNKS => early.push(piece),
-            early => *early = None,
+            Some(replay) if replay.len() + 1 < LANE_CHUNKS => replay.push(piece),
+            replay => *replay = None,
         }
         Ok(())
     }
 
     async fn end_stripe(&mut self) -> Result<(), BlobError> {
-        let Some(coding) = &mut self.coding else { return Ok(()) };
-        let parity = coding.end_stripe()?;
+        let Some(encoder) = &mut self.encoder else { return Ok(()) };
+        let parity = encoder.end_stripe()?;
         self.send_fragments(parity).await
     }
 
     /// Sends each piece to the node that stores its fragment.
     async fn send_fragments(&mut self, pieces: Vec<(u8, Piece)>) -> Result<(), BlobError> {
-        let of = move |lane: &Lane| {
+        let piece_for = move |lane: &Lane| {
             let piece = pieces.iter().find(|(fragment, _)| *fragment == lane.fragment);
             piece.map(|(_, piece)| piece.clone())
         };
-        self.send_all(&of).await
+        self.send_all(&piece_for).await
     }
 
-    async fn send_seal(&mut self, bytes: &NewBytes) -> Result<(), BlobError> {
+    async fn send_seal(&mut self, bytes: &BlobWriteParams) -> Result<(), BlobError> {
         self.end_stripe().await?;
-        let coded = self.coding.as_ref().map(Coding::coded);
+        let coded = self.encoder.as_ref().map(StripeEncoder::parameters);
         let record = self.context.record(self.length, self.id.as_bytes(), bytes);
         let record = ExtentRecord { coded, ..record };
         let mut seals = BTreeMap::new();
@@ -395,12 +407,12 @@ impl Flight {
             seals.insert((hinted_for, fragment), seal);
             Ok::<_, BlobError>(())
         };
-        if let Some(coding) = &self.coding {
-            let stripes = Stripes::new(coding.code, self.length);
+        if let Some(encoder) = &self.encoder {
+            let stripes = Stripes::new(encoder.code, self.length);
             stripes.fragments().try_for_each(|it| add(None, it, stripes.chunks(it)))?;
         } else {
-            let places = self.plan.owners.iter().copied().map(Some).chain([None]);
-            places.into_iter().try_for_each(|hinted_for| add(hinted_for, 0, self.chunks))?;
+            let hint_targets = self.plan.owners.iter().copied().map(Some).chain([None]);
+            hint_targets.into_iter().try_for_each(|hinted_for| add(hinted_for, 0, self.chunks))?;
         }
         let seal = move |lane: &Lane| seals.get(&(lane.hinted_for, lane.fragment)).cloned();
         self.is_sealing = true;
@@ -414,12 +426,12 @@ impl Flight {
         piece: &(dyn Fn(&Lane) -> Option<Piece> + Sync),
     ) -> Result<(), BlobError> {
         let clock = Arc::clone(&self.context.coordinator.site().clock);
-        let mut kept = Vec::with_capacity(self.lanes.len());
+        let mut healthy = Vec::with_capacity(self.lanes.len());
         let mut waiting: VecDeque<Lane> = std::mem::take(&mut self.lanes).into();
         let mut deadline = None;
         while let Some(mut lane) = waiting.pop_front() {
             let Some(piece) = piece(&lane) else {
-                kept.push(lane);
+                healthy.push(lane);
                 continue;
             };
             let queued = match lane.queue.try_send(piece) {
@@ -427,20 +439,20 @@ impl Flight {
                 Err(mpsc::error::TrySendError::Closed(_)) => false,
                 Err(mpsc::error::TrySendError::Full(piece)) => {
                     let until = *deadline.get_or_insert_with(|| deadline_in(&*clock, STALL_MAX));
-                    let others = kept.len() + waiting.len();
+                    let others = healthy.len() + waiting.len();
                     self.wait_for(&lane, piece, until, others).await
                 }
             };
             if queued {
-                kept.push(lane);
+                healthy.push(lane);
                 continue;
             }
-            self.errors.push((lane.node, lane.breach().into()));
-            waiting.extend(self.substitute(lane.owner()));
+            self.errors.push((lane.node, lane.failure().into()));
+            waiting.extend(self.substitute(lane.replica()));
         }
-        self.lanes = kept;
+        self.lanes = healthy;
         if self.lanes.len() < self.needed {
-            return Err(too_few(
+            return Err(quorum_error(
                 &self.context,
                 &self.plan,
                 self.needed,
@@ -468,74 +480,75 @@ impl Flight {
         false
     }
 
-    fn owners_now(&self) -> Result<Vec<NodeId>, BlobError> {
+    fn current_replicas(&self) -> Result<Vec<NodeId>, BlobError> {
         let n = usize::from(self.plan.n);
         Ok(self.context.plan_at(self.id.as_bytes(), n, self.plan.level)?.owners)
     }
 
     /// Waits until enough nodes have sealed the extent. The remaining lanes continue in the
     /// background.
-    async fn sealed(mut self) -> Result<Sealed, BlobError> {
-        let mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>> =
-            std::mem::take(&mut self.lanes).into_iter().map(verdict_of).collect();
+    async fn wait_for_seals(mut self) -> Result<WrittenExtent, BlobError> {
+        let mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>> =
+            std::mem::take(&mut self.lanes).into_iter().map(lane_outcome).collect();
         let mut missed = self.plan.owners.clone();
         let clock = Arc::clone(&self.context.coordinator.site().clock);
-        let (mut sealed, mut until) = (0, None);
-        while sealed < self.wanted {
+        let (mut seal_count, mut until) = (0, None);
+        while seal_count < self.wanted {
             let next = match until {
-                Some(until) => timeout_at(&*clock, until, verdicts.next()).await.flatten(),
-                None => verdicts.next().await,
+                Some(until) => timeout_at(&*clock, until, outcomes.next()).await.flatten(),
+                None => outcomes.next().await,
             };
-            let Some((owner, verdict)) = next else { break };
-            match verdict {
+            let Some((replica, outcome)) = next else { break };
+            match outcome {
                 // A node that has left the partition may have finished its handoff without this
                 // extent.
-                Ok(()) if !self.owners_now()?.contains(&owner) => {
+                Ok(()) if !self.current_replicas()?.contains(&replica) => {
                     let reason = "the node is no longer a replica of this extent".to_owned();
-                    self.errors.push((owner, FailureCause::Failed(reason)));
+                    self.errors.push((replica, FailureCause::Failed(reason)));
                 }
                 Ok(()) => {
-                    sealed += 1;
-                    missed.retain(|missed| *missed != owner);
+                    seal_count += 1;
+                    missed.retain(|missed| *missed != replica);
                 }
                 Err(error) => self.errors.push(error),
             }
-            if sealed >= self.needed && sealed < self.wanted {
-                until.get_or_insert_with(|| deadline_in(&*clock, LAST_FRAGMENT_MAX));
+            if seal_count >= self.needed && seal_count < self.wanted {
+                until.get_or_insert_with(|| deadline_in(&*clock, LAST_FRAGMENT_TIMEOUT));
             }
         }
-        if sealed < self.needed {
-            return Err(too_few(
+        if seal_count < self.needed {
+            return Err(quorum_error(
                 &self.context,
                 &self.plan,
                 self.needed,
                 std::mem::take(&mut self.errors),
             ));
         }
-        let outcome = Sealed { extent: self.extent(), is_complete: sealed >= self.wanted };
-        self.go_on_behind(verdicts, missed);
-        Ok(outcome)
+        let written =
+            WrittenExtent { extent: self.extent(), is_complete: seal_count >= self.wanted };
+        self.finish_in_background(outcomes, missed);
+        Ok(written)
     }
 
     /// Collects the results of the remaining lanes in the background, and schedules repair for the
     /// replicas that missed the extent. The lanes own their chunks, are bounded and end on their
     /// own.
-    fn go_on_behind(
+    fn finish_in_background(
         mut self,
-        mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>>,
+        mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>>,
         mut missed: Vec<NodeId>,
     ) {
         self.is_sealing = false;
         let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
-        if verdicts.is_empty() {
+        if outcomes.is_empty() {
             context.coordinator.record_missed(partition, &missed);
             return;
         }
         let tasks = Arc::clone(&context.coordinator.site().tasks);
         let rest = async move {
-            while let Some((owner, verdict)) = verdicts.next().await {
-                if verdict.is_ok() {
-                    missed.retain(|missed| *missed != owner);
+            while let Some((replica, outcome)) = outcomes.next().await {
+                if outcome.is_ok() {
+                    missed.retain(|missed| *missed != replica);
                 }
             }
             context.coordinator.record_missed(partition, &missed);
@@ -545,30 +558,30 @@ impl Flight {
 }
 
 /// An extent that is durable on enough nodes to be read.
-struct Sealed {
+struct WrittenExtent {
     extent: ExtentRef,
     /// Whether enough nodes sealed the extent for it to stay in its current form.
     is_complete: bool,
 }
 
 /// A new extent id and its replicas.
-struct Drawn {
+struct Placement {
     id: ExtentId,
     plan: ReplicaPlan,
     /// Number of replicas that appear to be down.
     down: usize,
 }
 
-impl Drawn {
+impl Placement {
     /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
     /// fewest replicas down.
     fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
         let entropy = &context.coordinator.site().entropy;
         let mut best: Option<Self> = None;
-        for _ in 0..DRAWS_MAX {
+        for _ in 0..ID_ATTEMPTS_MAX {
             let id = ExtentId::from_bytes(entropy.next_id());
             let plan = context.plan_at(id.as_bytes(), n, level)?;
-            let down = plan.owners.iter().filter(|&&owner| is_down(context, owner)).count();
+            let down = plan.owners.iter().filter(|&&replica| is_down(context, replica)).count();
             if best.as_ref().is_none_or(|best| down < best.down) {
                 best = Some(Self { id, plan, down });
             }
@@ -582,19 +595,20 @@ impl Drawn {
 
 /// The result of a lane, with the replica that the lane wrote to or substituted for. An error
 /// includes the node that failed, which may be a fallback node.
-type Verdict = (NodeId, Result<(), (NodeId, FailureCause)>);
+type LaneOutcome = (NodeId, Result<(), (NodeId, FailureCause)>);
 
 /// Returns a future for the result of a lane after all its pieces have been queued.
-fn verdict_of(lane: Lane) -> BoxFuture<'static, Verdict> {
+fn lane_outcome(lane: Lane) -> BoxFuture<'static, LaneOutcome> {
     async move {
-        let owner = lane.owner();
+        let replica = lane.replica();
         let ended = || Err(LaneError::Failed("the transfer ended without a result".into()));
-        let result = lane.verdict.await.unwrap_or_else(|_| ended());
-        (owner, result.map_err(|error| (lane.node, error.into())))
+        let result = lane.outcome.await.unwrap_or_else(|_| ended());
+        (replica, result.map_err(|error| (lane.node, error.into())))
     }
     .boxed()
 }
 
-fn is_down(context: &BlobContext, owner: NodeId) -> bool {
-    owner != context.me() && context.coordinator.peers().liveness(owner) == Liveness::Down
+fn is_down(context: &BlobContext, replica: NodeId) -> bool {
+    replica != context.local_node()
+        && context.coordinator.peers().liveness(replica) == Liveness::Down
 }

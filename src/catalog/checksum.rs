@@ -95,7 +95,7 @@ impl ChecksumAlgorithm {
 
     /// Returns whether this is one of the five original algorithms, which older releases can
     /// decode.
-    pub(in crate::catalog) const fn is_of_the_first(self) -> bool {
+    pub(in crate::catalog) const fn is_original(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256)
     }
 }
@@ -127,14 +127,16 @@ pub struct Checksum {
 ///
 /// An older release treats a record as corrupt if a checksum list contains an unknown algorithm,
 /// but it ignores unknown fields.
-pub(in crate::catalog) fn apart(checksums: Vec<Checksum>) -> (Vec<Checksum>, Vec<Checksum>) {
-    checksums.into_iter().partition(|sum| sum.algorithm.is_of_the_first())
+pub(in crate::catalog) fn split_by_compatibility(
+    checksums: Vec<Checksum>,
+) -> (Vec<Checksum>, Vec<Checksum>) {
+    checksums.into_iter().partition(|sum| sum.algorithm.is_original())
 }
 
 /// A streaming checksum computation.
-pub struct Summing(Running);
+pub struct ChecksumHasher(HasherState);
 
-enum Running {
+enum HasherState {
     Crc(Crc, usize),
     Sha(digest::Context),
     XxHash64(XxHash64),
@@ -143,12 +145,12 @@ enum Running {
     Md5(Md5),
 }
 
-impl Summing {
+impl ChecksumHasher {
     /// Starts a new computation.
     #[must_use]
     pub fn new(algorithm: ChecksumAlgorithm) -> Self {
-        let crc = |which| Running::Crc(Crc::new(which), algorithm.width());
-        let sha = |which| Running::Sha(digest::Context::new(which));
+        let crc = |variant| HasherState::Crc(Crc::new(variant), algorithm.width());
+        let sha = |variant| HasherState::Sha(digest::Context::new(variant));
         Self(match algorithm {
             ChecksumAlgorithm::Crc32 => crc(CrcAlgorithm::Crc32IsoHdlc),
             ChecksumAlgorithm::Crc32c => crc(CrcAlgorithm::Crc32Iscsi),
@@ -156,10 +158,10 @@ impl Summing {
             ChecksumAlgorithm::Sha1 => sha(&digest::SHA1_FOR_LEGACY_USE_ONLY),
             ChecksumAlgorithm::Sha256 => sha(&digest::SHA256),
             ChecksumAlgorithm::Sha512 => sha(&digest::SHA512),
-            ChecksumAlgorithm::XxHash64 => Running::XxHash64(XxHash64::with_seed(0)),
-            ChecksumAlgorithm::XxHash3 => Running::XxHash3(Box::default()),
-            ChecksumAlgorithm::XxHash128 => Running::XxHash128(Box::default()),
-            ChecksumAlgorithm::Md5 => Running::Md5(Md5::default()),
+            ChecksumAlgorithm::XxHash64 => HasherState::XxHash64(XxHash64::with_seed(0)),
+            ChecksumAlgorithm::XxHash3 => HasherState::XxHash3(Box::default()),
+            ChecksumAlgorithm::XxHash128 => HasherState::XxHash128(Box::default()),
+            ChecksumAlgorithm::Md5 => HasherState::Md5(Md5::default()),
         })
     }
 
@@ -173,12 +175,12 @@ impl Summing {
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         match &mut self.0 {
-            Running::Crc(crc, _) => crc.update(bytes),
-            Running::Sha(sha) => sha.update(bytes),
-            Running::XxHash64(hash) => hash.write(bytes),
-            Running::XxHash3(hash) => hash.write(bytes),
-            Running::XxHash128(hash) => hash.write(bytes),
-            Running::Md5(md5) => md5.update(bytes),
+            HasherState::Crc(crc, _) => crc.update(bytes),
+            HasherState::Sha(sha) => sha.update(bytes),
+            HasherState::XxHash64(hash) => hash.write(bytes),
+            HasherState::XxHash3(hash) => hash.write(bytes),
+            HasherState::XxHash128(hash) => hash.write(bytes),
+            HasherState::Md5(md5) => md5.update(bytes),
         }
     }
 
@@ -186,12 +188,12 @@ impl Summing {
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         match self.0 {
-            Running::Crc(crc, width) => crc.finalize().to_be_bytes()[8 - width..].to_vec(),
-            Running::Sha(sha) => sha.finish().as_ref().to_vec(),
-            Running::XxHash64(hash) => hash.finish().to_be_bytes().to_vec(),
-            Running::XxHash3(hash) => hash.finish().to_be_bytes().to_vec(),
-            Running::XxHash128(hash) => hash.finish_128().to_be_bytes().to_vec(),
-            Running::Md5(md5) => md5.finish().to_vec(),
+            HasherState::Crc(crc, width) => crc.finalize().to_be_bytes()[8 - width..].to_vec(),
+            HasherState::Sha(sha) => sha.finish().as_ref().to_vec(),
+            HasherState::XxHash64(hash) => hash.finish().to_be_bytes().to_vec(),
+            HasherState::XxHash3(hash) => hash.finish().to_be_bytes().to_vec(),
+            HasherState::XxHash128(hash) => hash.finish_128().to_be_bytes().to_vec(),
+            HasherState::Md5(md5) => md5.finish().to_vec(),
         }
     }
 }
@@ -200,12 +202,12 @@ impl Summing {
 mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
-    use super::{ChecksumAlgorithm, ChecksumKind, Summing};
+    use super::{ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 
     /// The vectors are the check values of the CRC catalogue, the examples of FIPS 180 and RFC
     /// 1321, and the xxHash test vectors for empty input.
     #[test]
-    fn the_published_values_hold() {
+    fn checksums_match_published_test_vectors() {
         use ChecksumAlgorithm::{
             Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256, Sha512, XxHash3, XxHash64, XxHash128,
         };
@@ -227,36 +229,43 @@ mod tests {
             (Md5, "message digest", "f96b697d7cb7938d525a2f31aaf161d0"),
         ];
 
-        for (algorithm, text, sum) in published {
-            assert_eq!(hex::encode(Summing::of(algorithm, text.as_bytes())), sum, "{algorithm:?}");
+        for (algorithm, input, sum) in published {
+            assert_eq!(
+                hex::encode(ChecksumHasher::of(algorithm, input.as_bytes())),
+                sum,
+                "{algorithm:?}"
+            );
         }
         assert_eq!(published.map(|(algorithm, ..)| algorithm), ChecksumAlgorithm::ALL);
     }
 
     #[test]
-    fn whole_checksums_of_parts_are_for_crcs() {
-        let may = |kind| {
+    fn only_crcs_allow_full_object_checksums() {
+        let count_allowed = |kind| {
             let all = ChecksumAlgorithm::ALL.into_iter();
             all.filter(|algorithm| algorithm.allows(kind)).count()
         };
 
-        assert_eq!((may(ChecksumKind::FullObject), may(ChecksumKind::Composite)), (3, 9));
+        assert_eq!(
+            (count_allowed(ChecksumKind::FullObject), count_allowed(ChecksumKind::Composite)),
+            (3, 9)
+        );
     }
 
     proptest! {
         #[test]
-        fn however_the_bytes_come_their_checksum_is_the_same(
+        fn checksum_is_independent_of_input_splits(
             bytes: Vec<u8>, cut in any::<proptest::sample::Index>(),
         ) {
             let (one, other) = bytes.split_at(cut.index(bytes.len() + 1));
             for algorithm in ChecksumAlgorithm::ALL {
-                let mut sum = Summing::new(algorithm);
+                let mut sum = ChecksumHasher::new(algorithm);
                 sum.update(one);
                 sum.update(other);
                 let sum = sum.finish();
 
                 prop_assert_eq!(sum.len(), algorithm.width());
-                prop_assert_eq!(sum, Summing::of(algorithm, &bytes));
+                prop_assert_eq!(sum, ChecksumHasher::of(algorithm, &bytes));
             }
         }
     }

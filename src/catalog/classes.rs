@@ -11,21 +11,21 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::directory::settings::StorageClass;
 use crate::membership::{Gossip, Liveness, PeerState, facts};
+use crate::registry::settings::StorageClass;
 use crate::ring::{FragmentPlacement, Layout, LayoutVersion};
 use crate::types::{Code, ParseCodeError};
 
 /// The redundancy scheme of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Keeping {
+pub enum RedundancyScheme {
     /// Replication with the bucket's replication factor.
     Copies,
     /// Erasure coding with this code.
     Coded(Code),
 }
 
-impl fmt::Display for Keeping {
+impl fmt::Display for RedundancyScheme {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Copies => f.write_str("copies"),
@@ -34,7 +34,7 @@ impl fmt::Display for Keeping {
     }
 }
 
-impl FromStr for Keeping {
+impl FromStr for RedundancyScheme {
     type Err = ParseCodeError;
 
     fn from_str(text: &str) -> Result<Self, ParseCodeError> {
@@ -48,30 +48,31 @@ impl FromStr for Keeping {
 /// One node's storage class settings. They are gossiped as text, for example
 /// `GLACIER=10+4 STANDARD_IA=copies`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClassSettings(pub BTreeMap<StorageClass, Keeping>);
+pub struct ClassSettings(pub BTreeMap<StorageClass, RedundancyScheme>);
 
 impl fmt::Display for ClassSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said = self.0.iter().map(|(class, keeping)| format!("{class}={keeping}"));
-        f.write_str(&said.collect::<Vec<_>>().join(" "))
+        let agreed = self.0.iter().map(|(class, scheme)| format!("{class}={scheme}"));
+        f.write_str(&agreed.collect::<Vec<_>>().join(" "))
     }
 }
 
 impl ClassSettings {
     /// Parses the settings that a peer gossips. Entries that this release cannot parse are skipped,
     /// so they count as a disagreement.
-    fn told(peer: &PeerState) -> Self {
+    fn from_peer(peer: &PeerState) -> Self {
         let text = peer.facts.get(facts::CLASSES).map_or("", String::as_str);
-        let said = text.split_whitespace().filter_map(|one| one.split_once('='));
-        let said = said.filter_map(|(class, keeping)| class.parse().ok().zip(keeping.parse().ok()));
-        Self(said.collect())
+        let agreed = text.split_whitespace().filter_map(|one| one.split_once('='));
+        let agreed =
+            agreed.filter_map(|(class, scheme)| class.parse().ok().zip(scheme.parse().ok()));
+        Self(agreed.collect())
     }
 }
 
 /// The settings on which all members agree, and the classes on which they disagree.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Agreement {
-    pub(super) said: ClassSettings,
+    pub(super) agreed: ClassSettings,
     pub(super) disputed: BTreeSet<StorageClass>,
 }
 
@@ -81,10 +82,10 @@ impl Agreement {
         let named: BTreeSet<StorageClass> =
             members.iter().flat_map(|member| member.0.keys().copied()).collect();
         for class in named {
-            let mut said = members.iter().map(|member| member.0.get(&class));
-            let first = said.next().flatten();
-            match first.filter(|first| said.all(|other| other == Some(first))) {
-                Some(keeping) => drop(agreement.said.0.insert(class, *keeping)),
+            let mut agreed = members.iter().map(|member| member.0.get(&class));
+            let first = agreed.next().flatten();
+            match first.filter(|first| agreed.all(|other| other == Some(first))) {
+                Some(scheme) => drop(agreement.agreed.0.insert(class, *scheme)),
                 None => drop(agreement.disputed.insert(class)),
             }
         }
@@ -100,14 +101,14 @@ pub(super) struct Placements {
 }
 
 /// This node's view of the members' storage class settings.
-pub struct Classes {
+pub struct StorageClasses {
     gossip: Arc<dyn Gossip>,
     /// The cached agreement, and the gossip change counter at which it was computed.
     agreement: Mutex<(Option<u64>, Arc<Agreement>)>,
     placements: Mutex<Option<Arc<Placements>>>,
 }
 
-impl Classes {
+impl StorageClasses {
     /// Creates a view that reads the settings from `gossip`.
     #[must_use]
     pub fn new(gossip: Arc<dyn Gossip>) -> Self {
@@ -121,8 +122,9 @@ impl Classes {
             return Arc::clone(placements);
         }
         let current = layout.fragment_placement();
-        let goal = layout.course().goal.as_ref();
-        let target = goal.map_or_else(|| current.clone(), |goal| goal.fragment_placement());
+        let target_layout = layout.course().goal.as_ref();
+        let target = target_layout
+            .map_or_else(|| current.clone(), |target_layout| target_layout.fragment_placement());
         Arc::clone(cached.insert(Arc::new(Placements { version, current, target })))
     }
 
@@ -133,17 +135,18 @@ impl Classes {
 
     pub(super) fn agreement(&self, layout: &Layout) -> Arc<Agreement> {
         let changes = *self.gossip.changes().borrow();
-        let mut known = self.agreement.lock();
-        if known.0 != Some(changes) {
-            let speaks = |peer: &&PeerState| {
+        let mut cached = self.agreement.lock();
+        if cached.0 != Some(changes) {
+            let is_voting = |peer: &&PeerState| {
                 let is_up = peer.liveness == Liveness::Up && peer.facts.contains_key(facts::ZONE);
                 is_up && layout.member(peer.node).is_some()
             };
             let peers = self.gossip.peers();
-            let members: Vec<_> = peers.iter().filter(speaks).map(ClassSettings::told).collect();
-            *known = (Some(changes), Arc::new(Agreement::of(&members)));
+            let members: Vec<_> =
+                peers.iter().filter(is_voting).map(ClassSettings::from_peer).collect();
+            *cached = (Some(changes), Arc::new(Agreement::of(&members)));
         }
-        Arc::clone(&known.1)
+        Arc::clone(&cached.1)
     }
 }
 
@@ -185,7 +188,7 @@ pub enum ClassFault {
         /// The maximum number of fragments in one zone.
         zone_load: usize,
         /// A setting that survives the loss of a zone in this layout.
-        safe: Keeping,
+        safe: RedundancyScheme,
     },
 }
 
@@ -212,30 +215,30 @@ impl ClassFault {
 
 #[cfg(test)]
 mod tests {
-    use super::{Agreement, ClassFault, ClassSettings, Keeping};
-    use crate::directory::settings::StorageClass;
+    use super::{Agreement, ClassFault, ClassSettings, RedundancyScheme};
+    use crate::registry::settings::StorageClass;
 
-    fn says(settings: &[(StorageClass, &str)]) -> ClassSettings {
-        let keeping = |text: &str| text.parse::<Keeping>().unwrap();
-        ClassSettings(settings.iter().map(|(class, text)| (*class, keeping(text))).collect())
+    fn settings_of(settings: &[(StorageClass, &str)]) -> ClassSettings {
+        let scheme = |text: &str| text.parse::<RedundancyScheme>().unwrap();
+        ClassSettings(settings.iter().map(|(class, text)| (*class, scheme(text))).collect())
     }
 
     #[test]
-    fn what_members_say_differently_counts_as_not_said() {
+    fn disputed_class_is_treated_as_unconfigured() {
         use StorageClass::{Glacier, StandardIa};
-        let one = says(&[(StandardIa, "4+2"), (Glacier, "10+4")]);
-        let other = says(&[(StandardIa, "4+2"), (Glacier, "copies")]);
+        let one = settings_of(&[(StandardIa, "4+2"), (Glacier, "10+4")]);
+        let other = settings_of(&[(StandardIa, "4+2"), (Glacier, "copies")]);
 
         let agreement = Agreement::of(&[one.clone(), other, one.clone()]);
 
-        assert_eq!(agreement.said, says(&[(StandardIa, "4+2")]));
+        assert_eq!(agreement.agreed, settings_of(&[(StandardIa, "4+2")]));
         assert_eq!(agreement.disputed, [Glacier].into());
-        let silent = Agreement::of(&[one, ClassSettings::default()]);
-        assert_eq!(silent.disputed.len(), 2, "a member without settings disagrees");
+        let with_unconfigured = Agreement::of(&[one, ClassSettings::default()]);
+        assert_eq!(with_unconfigured.disputed.len(), 2, "a member without settings disagrees");
     }
 
     #[test]
-    fn a_class_that_cannot_be_carried_says_what_it_needs() {
+    fn too_wide_error_reports_required_nodes_and_zones() {
         let code = "10+4".parse().unwrap();
         let fault = ClassFault::TooWide { class: StorageClass::Glacier, code, nodes: 6 };
 

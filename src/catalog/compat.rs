@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::directory::{BucketRecord, KeyName};
 use crate::env::Worker;
+use crate::registry::{BucketRecord, KeyName};
 use crate::replication::{Level, ServiceLevel};
 use crate::types::{Key, UploadId};
 
 use super::body::BodySource;
 use super::error::CatalogError;
-use super::head::PutReceipt;
+use super::object_record::PutReceipt;
 use super::records::{NewObject, UploadSummary};
-use super::rotation::{KeyCensus, RetireError, Rewrapped, WhenInUse};
+use super::rotation::{KeyCensus, RetireError, RewrapResult, WhenInUse};
 use super::service::Catalog;
-use super::uploads::{Completion, ListParts, ListUploads, NewPart, PartsPage, UploadsPage};
-use super::values::{KvBase, KvPage, KvPlace, KvRead, KvScan, KvWritten};
+use super::uploads::{CompletionRequest, ListParts, ListUploads, NewPart, PartsPage, UploadsPage};
+use super::values::{KvBase, KvBodyPermit, KvPage, KvRead, KvScan, KvWriteReceipt};
 use super::version_name::VersionId;
 
 impl Catalog {
@@ -66,7 +66,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        asked: Completion,
+        asked: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
         self.uploads().complete(bucket, key, upload, asked).await
     }
@@ -133,7 +133,7 @@ impl Catalog {
         key: &Key,
         options: (Level, KvBase),
         value: Bytes,
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         self.kv().put(bucket, key, options, value).await
     }
 
@@ -143,7 +143,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         options: (Level, KvBase),
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         self.kv().delete(bucket, key, options).await
     }
 
@@ -158,7 +158,7 @@ impl Catalog {
     }
 
     #[doc(hidden)]
-    pub fn kv_place(&self) -> Result<KvPlace<'_>, CatalogError> {
+    pub fn kv_place(&self) -> Result<KvBodyPermit<'_>, CatalogError> {
         self.kv().reserve_body()
     }
 
@@ -182,7 +182,7 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         after: (Bytes, Option<VersionId>),
-    ) -> Result<Rewrapped, CatalogError> {
+    ) -> Result<RewrapResult, CatalogError> {
         self.key_rotation().rewrap(bucket, after).await
     }
 

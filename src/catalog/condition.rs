@@ -5,7 +5,7 @@ use crate::causality::HybridTime;
 use crate::replication::VersionOrder;
 
 use super::error::CatalogError;
-use super::rows::{LiveObject, ObjectRow};
+use super::rows::{ObjectRow, StoredObject};
 
 /// The precondition of a write. It is evaluated in the Paxos round that commits the write, so the
 /// check and the write are atomic.
@@ -21,14 +21,14 @@ pub enum WriteCondition {
     /// The object must not exist or must have none of these ETags (`If-None-Match`).
     Differs(Vec<String>),
     /// The object must have these attributes.
-    Like(Likeness),
+    Like(ExpectedAttributes),
     /// The object must be exactly this write.
     Same(VersionOrder),
 }
 
 /// The attributes that a client expects an object to have. A field that is `None` is not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Likeness {
+pub struct ExpectedAttributes {
     /// The ETag without quotes, or `*` for any.
     pub etag: Option<String>,
     /// The size, in bytes.
@@ -47,7 +47,7 @@ impl WriteCondition {
     /// Returns whether a deletion with this condition fails if the object does not exist. AWS fails
     /// it if an ETag is required, and treats every other condition on a missing object as met.
     pub(in crate::catalog) const fn needs_object(&self) -> bool {
-        matches!(self, Self::Matches(_) | Self::Like(Likeness { etag: Some(_), .. }))
+        matches!(self, Self::Matches(_) | Self::Like(ExpectedAttributes { etag: Some(_), .. }))
     }
 
     /// Evaluates the condition against the current object record.
@@ -55,25 +55,25 @@ impl WriteCondition {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`] if the condition requires an object and none exists, or
     /// [`CatalogError::ConditionFailed`] if the object does not match.
-    pub(in crate::catalog) fn judge(
+    pub(in crate::catalog) fn evaluate(
         &self,
-        standing: Option<&ObjectRow>,
+        current: Option<&ObjectRow>,
     ) -> Result<(), CatalogError> {
-        let row = standing.filter(|row| row.object.is_some() || row.lineup.is_some());
+        let row = current.filter(|row| row.object.is_some() || row.version_state.is_some());
         let is_marker = row.is_some_and(|row| row.object.is_none());
         match (self, row) {
-            (Self::Same(seen), Some(row)) if row.version.first_order() != *seen => {
+            (Self::Same(expected), Some(row)) if row.version.first_order() != *expected => {
                 Err(CatalogError::ConditionFailed)
             }
             // A conditional deletion may target a delete marker, but not by ETag, because a marker
             // has none (S3 user guide, "How to perform conditional deletes").
-            (Self::Like(Likeness { etag: Some(_), .. }), Some(_)) if is_marker => {
+            (Self::Like(ExpectedAttributes { etag: Some(_), .. }), Some(_)) if is_marker => {
                 Err(CatalogError::ConditionFailed)
             }
-            (Self::Like(_), Some(row)) if is_marker => self.judge_version(None, row.written()),
+            (Self::Like(_), Some(row)) if is_marker => self.evaluate_version(None, row.written()),
             (_, row) => {
                 let object = row.and_then(|row| Some((row.object.as_ref()?, row.written())));
-                self.judge_object(object)
+                self.evaluate_object(object)
             }
         }
     }
@@ -83,49 +83,52 @@ impl WriteCondition {
     ///
     /// # Errors
     /// Returns the same errors as [`WriteCondition::judge`].
-    pub(in crate::catalog) fn judge_version(
+    pub(in crate::catalog) fn evaluate_version(
         &self,
-        object: Option<&LiveObject>,
+        object: Option<&StoredObject>,
         written: HybridTime,
     ) -> Result<(), CatalogError> {
         match (self, object) {
-            (Self::Like(seen), None) => {
-                let etag = seen.etag.as_ref().is_none_or(|tag| tag == "*");
-                let size = seen.size.is_none_or(|size| size == 0);
-                let modified = seen.modified.is_none_or(|time| time == seconds(written));
+            (Self::Like(expected), None) => {
+                let etag = expected.etag.as_ref().is_none_or(|tag| tag == "*");
+                let size = expected.size.is_none_or(|size| size == 0);
+                let modified = expected.modified.is_none_or(|time| time == seconds(written));
                 if etag && size && modified { Ok(()) } else { Err(CatalogError::ConditionFailed) }
             }
-            (_, object) => self.judge_object(object.map(|object| (object, written))),
+            (_, object) => self.evaluate_object(object.map(|object| (object, written))),
         }
     }
 
-    fn judge_object(&self, object: Option<(&LiveObject, HybridTime)>) -> Result<(), CatalogError> {
-        let holds = match (self, object) {
+    fn evaluate_object(
+        &self,
+        object: Option<(&StoredObject, HybridTime)>,
+    ) -> Result<(), CatalogError> {
+        let is_met = match (self, object) {
             (Self::Always, _)
             | (Self::Absent | Self::Differs(_), None)
             // The identity of the write was already checked against its row.
             | (Self::Same(_), Some(_)) => true,
             (Self::Absent, Some(_)) => false,
             (Self::Matches(_) | Self::Like(_) | Self::Same(_), None) => return Err(CatalogError::NoSuchKey),
-            (Self::Matches(tags), Some((object, _))) => names(tags, &object.etag),
-            (Self::Differs(tags), Some((object, _))) => !names(tags, &object.etag),
-            (Self::Like(seen), Some((object, written))) => {
-                let etag = seen.etag.as_ref().is_none_or(|tag| is_named(tag, &object.etag));
-                let size = seen.size.is_none_or(|size| size == object.size);
-                let modified = seen.modified.is_none_or(|time| time == seconds(written));
+            (Self::Matches(tags), Some((object, _))) => any_etag_matches(tags, &object.etag),
+            (Self::Differs(tags), Some((object, _))) => !any_etag_matches(tags, &object.etag),
+            (Self::Like(expected), Some((object, written))) => {
+                let etag = expected.etag.as_ref().is_none_or(|tag| etag_matches(tag, &object.etag));
+                let size = expected.size.is_none_or(|size| size == object.size);
+                let modified = expected.modified.is_none_or(|time| time == seconds(written));
                 etag && size && modified
             }
         };
-        if holds { Ok(()) } else { Err(CatalogError::ConditionFailed) }
+        if is_met { Ok(()) } else { Err(CatalogError::ConditionFailed) }
     }
 }
 
-fn is_named(tag: &str, etag: &str) -> bool {
+fn etag_matches(tag: &str, etag: &str) -> bool {
     tag == "*" || tag == etag
 }
 
-fn names(tags: &[String], etag: &str) -> bool {
-    tags.iter().any(|tag| is_named(tag, etag))
+fn any_etag_matches(tags: &[String], etag: &str) -> bool {
+    tags.iter().any(|tag| etag_matches(tag, etag))
 }
 
 fn seconds(time: HybridTime) -> i64 {
@@ -134,12 +137,12 @@ fn seconds(time: HybridTime) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Likeness, WriteCondition};
+    use super::{ExpectedAttributes, WriteCondition};
     use crate::catalog::error::CatalogError;
     use crate::catalog::locks::ObjectLock;
     use crate::catalog::records::ObjectSettings;
-    use crate::catalog::rows::Lineup;
-    use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow};
+    use crate::catalog::rows::VersionState;
+    use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject};
     use crate::causality::{HybridTime, Stamp};
     use crate::codec::Crc32c;
     use crate::replication::Version;
@@ -148,8 +151,8 @@ mod tests {
     fn object(etag: &str) -> ObjectRow {
         let stamp =
             Stamp { time: HybridTime::from_millis(7_900), node: NodeId::from_bytes([1; 16]) };
-        let body = BodyPlace::Inline { crc: Crc32c::of(b""), length: 0 };
-        let live = LiveObject {
+        let body = BodyLocation::Inline { crc: Crc32c::of(b""), length: 0 };
+        let live = StoredObject {
             size: 5,
             etag: etag.into(),
             headers: vec![],
@@ -160,17 +163,17 @@ mod tests {
             upload: None,
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
-            first: None,
-            class: crate::directory::settings::StorageClass::Standard,
+            data_write: None,
+            class: crate::registry::settings::StorageClass::Standard,
             encryption: None,
         };
         let version = Version { stamp, ..Version::unminted() };
         let bucket = BucketId::from_bytes([1; 16]);
-        ObjectRow { version, object: Some(live), ..ObjectRow::nothing(bucket, 1) }
+        ObjectRow { version, object: Some(live), ..ObjectRow::tombstone(bucket, 1) }
     }
 
-    fn judged(condition: &WriteCondition, standing: Option<&ObjectRow>) -> &'static str {
-        match condition.judge(standing) {
+    fn outcome_of(condition: &WriteCondition, current: Option<&ObjectRow>) -> &'static str {
+        match condition.evaluate(current) {
             Ok(()) => "holds",
             Err(CatalogError::NoSuchKey) => "absent",
             Err(CatalogError::ConditionFailed) => "failed",
@@ -179,10 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_judged_by_what_stands_and_a_tombstone_is_nothing() {
+    fn conditions_use_the_current_record_and_treat_tombstones_as_absent() {
         let tags = |tags: &[&str]| tags.iter().map(|tag| (*tag).to_owned()).collect::<Vec<_>>();
         let like = |etag, size, modified| {
-            WriteCondition::Like(Likeness { etag, size: Some(size), modified: Some(modified) })
+            WriteCondition::Like(ExpectedAttributes {
+                etag,
+                size: Some(size),
+                modified: Some(modified),
+            })
         };
         let cases = [
             (WriteCondition::Always, "holds", "holds"),
@@ -197,36 +204,40 @@ mod tests {
             (like(None, 6, 7), "failed", "absent"),
             (like(Some("*".into()), 5, 7), "holds", "absent"),
         ];
-        let there = object("a");
+        let existing = object("a");
         let tombstone = ObjectRow { object: None, ..object("a") };
 
-        for (condition, if_there, if_not) in cases {
-            assert_eq!(judged(&condition, Some(&there)), if_there, "{condition:?}");
-            assert_eq!(judged(&condition, Some(&tombstone)), if_not, "{condition:?}");
-            assert_eq!(judged(&condition, None), if_not, "{condition:?}");
+        for (condition, if_present, if_absent) in cases {
+            assert_eq!(outcome_of(&condition, Some(&existing)), if_present, "{condition:?}");
+            assert_eq!(outcome_of(&condition, Some(&tombstone)), if_absent, "{condition:?}");
+            assert_eq!(outcome_of(&condition, None), if_absent, "{condition:?}");
         }
     }
 
     #[test]
-    fn a_delete_marker_has_no_etag_that_a_deletion_could_have_seen() {
-        let marker = ObjectRow { object: None, lineup: Lineup::of(&object("a")), ..object("a") };
+    fn delete_marker_matches_no_etag() {
+        let marker = ObjectRow {
+            object: None,
+            version_state: VersionState::of(&object("a")),
+            ..object("a")
+        };
         let like = |etag: Option<&str>| {
             let etag = etag.map(str::to_owned);
-            WriteCondition::Like(Likeness { etag, size: Some(0), modified: None })
+            WriteCondition::Like(ExpectedAttributes { etag, size: Some(0), modified: None })
         };
 
-        assert_eq!(judged(&like(None), Some(&marker)), "holds");
-        assert_eq!(judged(&like(Some("a")), Some(&marker)), "failed");
-        assert_eq!(judged(&like(Some("*")), Some(&marker)), "failed");
+        assert_eq!(outcome_of(&like(None), Some(&marker)), "holds");
+        assert_eq!(outcome_of(&like(Some("a")), Some(&marker)), "failed");
+        assert_eq!(outcome_of(&like(Some("*")), Some(&marker)), "failed");
         // For a write, a delete marker counts as a missing object.
-        assert_eq!(judged(&WriteCondition::Matches(vec!["a".into()]), Some(&marker)), "absent");
+        assert_eq!(outcome_of(&WriteCondition::Matches(vec!["a".into()]), Some(&marker)), "absent");
     }
 
     #[test]
-    fn only_who_demands_an_etag_cannot_delete_what_is_gone() {
+    fn only_etag_conditions_require_an_existing_object() {
         let like = |etag: Option<&str>, size| {
             let etag = etag.map(str::to_owned);
-            WriteCondition::Like(Likeness { etag, size, modified: None })
+            WriteCondition::Like(ExpectedAttributes { etag, size, modified: None })
         };
         let cases = [
             (WriteCondition::Always, false),

@@ -3,13 +3,13 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::directory::{BucketRecord, Contents, shards};
+use crate::registry::{BucketRecord, EmptinessCheck, shards};
 use crate::replication::{
     Coordinator, Level, ReplicationError, ScanQuery, ScanVisibility, TableId,
 };
 
 /// The number of rows read per scan.
-const PAGE: usize = 8_000;
+const PAGE_ROWS: usize = 8_000;
 
 /// A cluster-wide check of whether a bucket has objects or values.
 pub struct BucketContents(Coordinator);
@@ -21,7 +21,7 @@ impl BucketContents {
         Self(coordinator)
     }
 
-    async fn has_none(
+    async fn is_table_empty(
         &self,
         bucket: &BucketRecord,
         table: TableId,
@@ -36,7 +36,7 @@ impl BucketContents {
                 delimiter: None,
                 from,
                 // Use large pages, because the table may contain only tombstones.
-                max: PAGE,
+                max: PAGE_ROWS,
                 n: usize::from(bucket.n),
                 level,
                 // Include delete markers, because they may hide older versions.
@@ -55,14 +55,14 @@ impl BucketContents {
 }
 
 #[async_trait]
-impl Contents for BucketContents {
+impl EmptinessCheck for BucketContents {
     async fn is_empty(
         &self,
         bucket: &BucketRecord,
         level: Level,
     ) -> Result<bool, ReplicationError> {
-        Ok(self.has_none(bucket, TableId::Objects, level).await?
-            && self.has_none(bucket, TableId::Kv, level).await?
-            && self.has_none(bucket, TableId::Registers, Level::Strong).await?)
+        Ok(self.is_table_empty(bucket, TableId::Objects, level).await?
+            && self.is_table_empty(bucket, TableId::Kv, level).await?
+            && self.is_table_empty(bucket, TableId::Registers, Level::Strong).await?)
     }
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::blob::{CHUNK_BYTES, ExtentRef};
-use crate::directory::settings::StorageClass;
+use crate::registry::settings::StorageClass;
 use crate::ring::FragmentPlacement;
 use crate::types::Code;
 
-use super::classes::{ClassSettings, Keeping};
+use super::classes::{ClassSettings, RedundancyScheme};
 
 /// The default codes of cold classes, in order of preference.
 const DEFAULT_CODES: [(u8, u8); 4] = [(10, 4), (8, 4), (6, 3), (4, 2)];
@@ -60,7 +60,7 @@ impl ExtentForm {
 
 /// The set of a class's stored extents that are re-encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scope {
+enum ReencodeScope {
     /// Every extent whose form differs from the rule.
     Exact,
     /// Replicated extents and unsuitable codes. Growing a cluster must not rewrite all data for a
@@ -72,10 +72,10 @@ enum Scope {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rule {
+struct ClassRule {
     /// The code of re-encoded extents, or `None` for replication.
     code: Option<Code>,
-    scope: Scope,
+    scope: ReencodeScope,
 }
 
 /// The form that the extents of one bucket should have in the target layout.
@@ -83,7 +83,7 @@ struct Rule {
 pub(super) struct EncodingPolicy {
     placement: FragmentPlacement,
     replicas: usize,
-    rules: BTreeMap<StorageClass, Rule>,
+    rules: BTreeMap<StorageClass, ClassRule>,
 }
 
 impl EncodingPolicy {
@@ -97,16 +97,18 @@ impl EncodingPolicy {
         let rule = |class: StorageClass| {
             let default = default_code(class, &[placement], replicas);
             let (code, scope) = match configured.0.get(&class).copied() {
-                _ if is_disputed(class) => (default, Scope::TooWideOnly),
-                Some(Keeping::Copies) => (None, Scope::Exact),
-                Some(Keeping::Coded(code)) if placement.is_zone_safe(code) => {
-                    (Some(code), Scope::Exact)
+                _ if is_disputed(class) => (default, ReencodeScope::TooWideOnly),
+                Some(RedundancyScheme::Copies) => (None, ReencodeScope::Exact),
+                Some(RedundancyScheme::Coded(code)) if placement.is_zone_safe(code) => {
+                    (Some(code), ReencodeScope::Exact)
                 }
-                Some(Keeping::Coded(code)) if placement.fits(code) => (default, Scope::TooWideOnly),
-                _ if class.is_cold() => (default, Scope::Suitable),
-                _ => (None, Scope::Exact),
+                Some(RedundancyScheme::Coded(code)) if placement.fits(code) => {
+                    (default, ReencodeScope::TooWideOnly)
+                }
+                _ if class.is_cold() => (default, ReencodeScope::Suitable),
+                _ => (None, ReencodeScope::Exact),
             };
-            (class, Rule { code, scope })
+            (class, ClassRule { code, scope })
         };
         let rules = StorageClass::ALL.into_iter().map(rule).collect();
         Self { placement: placement.clone(), replicas, rules }
@@ -135,14 +137,14 @@ impl EncodingPolicy {
     }
 
     /// Returns how an extent differs from `class`, or `None` if it does not need re-encoding.
-    pub(super) fn judge(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
+    pub(super) fn classify(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
         let scope = self.rules.get(&class)?.scope;
         let is_unsafe = form.code.is_some_and(|code| !self.placement.is_zone_safe(code));
         match (form.code, scope) {
             (Some(code), _) if !self.fits(code) => Some(Mismatch::TooWide),
-            (_, Scope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
+            (_, ReencodeScope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
             _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
-            (Some(code), Scope::Suitable) if code.parity() + 1 >= self.replicas => None,
+            (Some(code), ReencodeScope::Suitable) if code.parity() + 1 >= self.replicas => None,
             _ => (form.code != self.destination(class, form)).then_some(Mismatch::Outdated),
         }
     }
@@ -151,7 +153,7 @@ impl EncodingPolicy {
 #[cfg(test)]
 mod tests {
     use super::{ClassSettings, EncodingPolicy, ExtentForm, Mismatch, default_code};
-    use crate::directory::settings::StorageClass::{Standard, StandardIa};
+    use crate::registry::settings::StorageClass::{Standard, StandardIa};
     use crate::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 
@@ -220,22 +222,22 @@ mod tests {
     fn a_suitable_code_is_replaced_only_by_a_configured_one() {
         let (default, configured) = (policy(&[3, 3, 3], None), policy(&[3, 3, 3], Some("6+3")));
 
-        assert_eq!(default.judge(StandardIa, long("4+2")), None);
-        assert_eq!(default.judge(StandardIa, long("copies")), Some(Mismatch::Outdated));
-        assert_eq!(default.judge(StandardIa, ExtentForm { code: None, chunks: 5 }), None);
-        assert_eq!(default.judge(StandardIa, long("7+2")), Some(Mismatch::ZoneUnsafe));
-        assert_eq!(default.judge(StandardIa, long("8+4")), Some(Mismatch::TooWide));
-        assert_eq!(default.judge(Standard, long("4+2")), Some(Mismatch::Outdated));
-        assert_eq!(configured.judge(StandardIa, long("4+2")), Some(Mismatch::Outdated));
+        assert_eq!(default.classify(StandardIa, long("4+2")), None);
+        assert_eq!(default.classify(StandardIa, long("copies")), Some(Mismatch::Outdated));
+        assert_eq!(default.classify(StandardIa, ExtentForm { code: None, chunks: 5 }), None);
+        assert_eq!(default.classify(StandardIa, long("7+2")), Some(Mismatch::ZoneUnsafe));
+        assert_eq!(default.classify(StandardIa, long("8+4")), Some(Mismatch::TooWide));
+        assert_eq!(default.classify(Standard, long("4+2")), Some(Mismatch::Outdated));
+        assert_eq!(configured.classify(StandardIa, long("4+2")), Some(Mismatch::Outdated));
     }
 
     #[test]
     fn stored_objects_are_never_converted_to_a_zone_unsafe_code() {
         let policy = policy(&[3, 2, 1], Some("4+2"));
 
-        assert_eq!(policy.judge(StandardIa, long("copies")), None);
-        assert_eq!(policy.judge(StandardIa, long("4+2")), Some(Mismatch::UnsafeAsConfigured));
-        assert_eq!(policy.judge(StandardIa, long("6+3")), Some(Mismatch::TooWide));
+        assert_eq!(policy.classify(StandardIa, long("copies")), None);
+        assert_eq!(policy.classify(StandardIa, long("4+2")), Some(Mismatch::UnsafeAsConfigured));
+        assert_eq!(policy.classify(StandardIa, long("6+3")), Some(Mismatch::TooWide));
         assert_eq!(policy.destination(StandardIa, long("6+3")), None);
     }
 }

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
-use crate::directory::KeyName;
 use crate::env::Entropy;
+use crate::registry::KeyName;
 
 use super::encryption_error::EncryptionError;
 use super::error::CatalogError;
@@ -27,7 +27,7 @@ use super::kms_attributes::{BoundAttributes, KmsAttributes};
 
 /// The master key that wraps an object's data key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeptBy {
+pub enum MasterKeyRef {
     /// The cluster's default key (SSE-S3).
     #[serde(rename = "s")]
     Cluster {
@@ -60,7 +60,7 @@ pub enum KeptBy {
     Client,
 }
 
-impl KeptBy {
+impl MasterKeyRef {
     /// Returns the master key generation, or `None` for a customer-provided key.
     pub(super) fn key_generation(&self) -> Option<KeyGeneration> {
         match self {
@@ -79,7 +79,7 @@ impl KeptBy {
     }
 }
 
-impl fmt::Display for KeptBy {
+impl fmt::Display for MasterKeyRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cluster { generation } => write!(f, "the cluster's key, generation {generation}"),
@@ -108,7 +108,7 @@ pub enum NewEncryption {
 pub struct Encryption {
     /// The master key that wraps the data key.
     #[serde(rename = "k")]
-    pub kept_by: KeptBy,
+    pub kept_by: MasterKeyRef,
     /// The wrapped data key.
     #[serde(rename = "w")]
     pub(super) wrapped: Bytes,
@@ -120,13 +120,13 @@ pub struct Encryption {
     pub(super) kms: Option<Box<BoundAttributes>>,
     /// The unwrapped data key, present only during a request. It is never stored.
     #[serde(skip)]
-    pub(super) own: Option<ObjectKey>,
+    pub(super) data_key: Option<ObjectKey>,
 }
 
 impl Encryption {
     /// Returns the stored form, with the given salts and without the unwrapped key.
-    pub(super) fn of_bodies(&self, salts: Vec<Salt>) -> Self {
-        Self { salts, own: None, ..self.clone() }
+    pub(super) fn with_salts(&self, salts: Vec<Salt>) -> Self {
+        Self { salts, data_key: None, ..self.clone() }
     }
 
     /// Attaches SSE-KMS attributes to the result of
@@ -138,7 +138,7 @@ impl Encryption {
         if attributes == KmsAttributes::default() {
             return Ok(self);
         }
-        let key = self.own.as_ref().ok_or(EncryptionError::NeedsClientsKey)?;
+        let key = self.data_key.as_ref().ok_or(EncryptionError::NeedsClientsKey)?;
         let kms = Some(Box::new(BoundAttributes::bind(attributes, key)?));
         Ok(Self { kms, ..self })
     }
@@ -163,19 +163,19 @@ impl Encryption {
     /// Returns whether the ETag must not reveal the MD5 of the plaintext (S3 API reference,
     /// "Object", `ETag`).
     const fn hides_md5(&self) -> bool {
-        !matches!(self.kept_by, KeptBy::Cluster { .. })
+        !matches!(self.kept_by, MasterKeyRef::Cluster { .. })
     }
 
     /// Returns the key for encrypting a new body, with a new random salt.
     pub(super) fn new_body(&self, entropy: &dyn Entropy) -> Result<BodyKey, CatalogError> {
-        let key = self.own.clone().ok_or(EncryptionError::NeedsClientsKey)?;
+        let key = self.data_key.clone().ok_or(EncryptionError::NeedsClientsKey)?;
         Ok(BodyKey { key, salt: Salt::new(entropy.next_id()), hides_md5: self.hides_md5() })
     }
 
     /// Returns the data key and the body descriptors for decryption. `sizes` has the size of each
     /// part, or the object's size if it has no parts.
     pub(super) fn bodies(&self, sizes: Vec<u64>) -> Result<(ObjectKey, Vec<Body>), CatalogError> {
-        let key = self.own.clone().ok_or(EncryptionError::NeedsClientsKey)?;
+        let key = self.data_key.clone().ok_or(EncryptionError::NeedsClientsKey)?;
         if sizes.len() != self.salts.len() {
             let reason = format!(
                 "the number of encrypted parts ({}) does not match the number of salts ({})",
@@ -201,8 +201,8 @@ impl BodyKey {
         Ok(Encryptor::new(&self.key, self.salt)?)
     }
 
-    pub(super) fn encrypt_whole(&self, text: &[u8]) -> Result<Bytes, CatalogError> {
-        Ok(encrypt_body(&self.key, self.salt, text)?)
+    pub(super) fn encrypt_whole(&self, plaintext: &[u8]) -> Result<Bytes, CatalogError> {
+        Ok(encrypt_body(&self.key, self.salt, plaintext)?)
     }
 
     /// Returns the ETag for a plaintext with this MD5.
@@ -219,7 +219,7 @@ impl Encryption {
     /// Returns sample metadata for a single-part object.
     pub(super) fn sample() -> Self {
         let (kept_by, wrapped) =
-            (KeptBy::Cluster { generation: 1 }, Bytes::from_static(b"wrapped"));
-        Self { kept_by, wrapped, salts: vec![Salt::new([7; 16])], kms: None, own: None }
+            (MasterKeyRef::Cluster { generation: 1 }, Bytes::from_static(b"wrapped"));
+        Self { kept_by, wrapped, salts: vec![Salt::new([7; 16])], kms: None, data_key: None }
     }
 }

@@ -37,7 +37,7 @@ pub enum EncryptionError {
         /// The key's name.
         name: String,
         /// The cause.
-        error: KeeperError,
+        error: KmsError,
     },
 }
 
@@ -55,7 +55,7 @@ impl EncryptionError {
 
 /// An error from the key management service (KMS).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeeperError {
+pub enum KmsError {
     /// The KMS has no key with that name.
     #[error("Vault has no key with that name")]
     NoSuchKey,
@@ -79,7 +79,7 @@ pub enum KeeperError {
     KeyUnusable(String),
 }
 
-impl KeeperError {
+impl KmsError {
     /// Returns whether the KMS is unavailable, as opposed to rejecting the request. A retry may
     /// then succeed.
     #[must_use]

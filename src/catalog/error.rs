@@ -3,9 +3,9 @@
 use crate::blob::BlobError;
 use crate::cipher::CannotDecrypt;
 use crate::codec::{DecodeError, EncodeError, FormatError};
-use crate::directory::settings::Quota;
-use crate::directory::{DirectoryError, LevelRefused};
 use crate::env::UnixMillis;
+use crate::registry::settings::Quota;
+use crate::registry::{LevelNotAllowed, RegistryError};
 use crate::replication::{Level, Outcome, ReplicationError};
 
 use super::body::BodyError;
@@ -166,7 +166,7 @@ impl CatalogError {
     /// Adapts the error for an operation that has already made a durable change. The operation may
     /// still complete, so transient errors report an unknown outcome.
     #[must_use]
-    pub(super) fn after_a_durable_step(self) -> Self {
+    pub(super) fn after_durable_step(self) -> Self {
         match self {
             Self::Unavailable { reason, .. }
             | Self::Full { reason }
@@ -223,16 +223,14 @@ impl From<CannotDecrypt> for CatalogError {
     }
 }
 
-impl From<DirectoryError> for CatalogError {
-    fn from(error: DirectoryError) -> Self {
+impl From<RegistryError> for CatalogError {
+    fn from(error: RegistryError) -> Self {
         match error {
-            DirectoryError::NoSuchBucket => Self::NoSuchBucket,
-            DirectoryError::BucketChanging => Self::BucketChanging,
-            DirectoryError::Refused { reason } => Self::Refused { reason },
-            DirectoryError::Unavailable { outcome, reason } => {
-                Self::Unavailable { outcome, reason }
-            }
-            DirectoryError::Internal { reason } => Self::Internal { reason },
+            RegistryError::NoSuchBucket => Self::NoSuchBucket,
+            RegistryError::BucketChanging => Self::BucketChanging,
+            RegistryError::Refused { reason } => Self::Refused { reason },
+            RegistryError::Unavailable { outcome, reason } => Self::Unavailable { outcome, reason },
+            RegistryError::Internal { reason } => Self::Internal { reason },
             // The catalog makes no registry request that can fail with the remaining errors.
             other => Self::Internal { reason: other.to_string() },
         }
@@ -257,8 +255,8 @@ impl From<EncodeError> for CatalogError {
     }
 }
 
-impl From<LevelRefused> for CatalogError {
-    fn from(refused: LevelRefused) -> Self {
+impl From<LevelNotAllowed> for CatalogError {
+    fn from(refused: LevelNotAllowed) -> Self {
         Self::Refused { reason: refused.to_string() }
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::KeyName;
 use crate::env::Monotonic;
+use crate::registry::KeyName;
 use crate::types::OperationId;
 
 /// How long a fence lasts unless it is lifted. A count must finish within this time. After a
@@ -102,8 +102,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{FENCE_LIFETIME, KeyFences, KeyGeneration};
-    use crate::directory::KeyName;
     use crate::env::Monotonic;
+    use crate::registry::KeyName;
     use crate::types::OperationId;
 
     #[test]

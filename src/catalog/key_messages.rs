@@ -6,10 +6,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{decode_message, encode_message};
-use crate::directory::{DIRECTORY_SERVICE, KeyName};
 use crate::env::deadline_in;
 use crate::membership::Liveness;
 use crate::net::{Message, PeerError};
+use crate::registry::{KeyName, REGISTRY_SERVICE};
 use crate::replication::{Coordinator, Revision};
 use crate::types::{BucketId, NodeId, OperationId};
 
@@ -140,11 +140,11 @@ impl KeyReply {
 /// declared lost and are down.
 pub(super) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, CatalogError> {
     let layout = coordinator.layout()?;
-    let course = layout.course();
-    let planned = course.goal.iter().flat_map(|goal| goal.members());
+    let rebalance = layout.course();
+    let planned = rebalance.goal.iter().flat_map(|target| target.members());
     let mut nodes: Vec<NodeId> =
         layout.members().iter().chain(planned).map(|member| member.node).collect();
-    nodes.retain(|node| !(course.lost.contains(node) && seems_down(coordinator, *node)));
+    nodes.retain(|node| !(rebalance.lost.contains(node) && seems_down(coordinator, *node)));
     nodes.sort_unstable();
     nodes.dedup();
     Ok(nodes)
@@ -167,7 +167,7 @@ pub(super) async fn send_key_request(
     let failed = |error: &dyn std::error::Error| KeyCallError::Failed(error.to_string());
     let request = Message::from(encode_message(request).map_err(|error| failed(&error))?);
     let deadline = deadline_in(&*coordinator.site().clock, timeout);
-    match coordinator.transport().call(peer, DIRECTORY_SERVICE, request, deadline).await {
+    match coordinator.transport().call(peer, REGISTRY_SERVICE, request, deadline).await {
         Ok(reply) => {
             decode_message::<KeyReply>(&reply.body).map_err(|error| failed(&error))?.into_result()
         }

@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{LockRule, Retention, RetentionMode};
 use crate::env::UnixMillis;
+use crate::registry::{LockRule, Retention, RetentionMode};
 
 use super::error::CatalogError;
 
@@ -61,12 +61,12 @@ impl ObjectLock {
     ///
     /// # Errors
     /// Returns [`CatalogError::Locked`] if a retention or a legal hold protects the version.
-    pub(super) fn allow_deletion(
+    pub(super) fn check_deletion(
         &self,
         bypass: Bypass,
         now: UnixMillis,
     ) -> Result<(), CatalogError> {
-        let retained = self.retention.is_some_and(|retention| binds(&retention, bypass, now));
+        let retained = self.retention.is_some_and(|retention| is_enforced(&retention, bypass, now));
         if retained || self.hold == Some(LegalHold::On) {
             Err(CatalogError::Locked)
         } else {
@@ -85,7 +85,7 @@ impl ObjectLock {
         bypass: Bypass,
         now: UnixMillis,
     ) -> Result<Self, CatalogError> {
-        if let Some(before) = self.retention.filter(|before| binds(before, bypass, now)) {
+        if let Some(before) = self.retention.filter(|before| is_enforced(before, bypass, now)) {
             let is_longer =
                 |after: Retention| after.mode == before.mode && after.until >= before.until;
             if !retention.is_some_and(is_longer) {
@@ -97,16 +97,16 @@ impl ObjectLock {
 }
 
 /// Returns whether a retention is active at `now` and is not bypassed.
-fn binds(retention: &Retention, bypass: Bypass, now: UnixMillis) -> bool {
-    let is_passed_by = retention.mode == RetentionMode::Governance && bypass == Bypass::Governance;
-    now < retention.until && !is_passed_by
+fn is_enforced(retention: &Retention, bypass: Bypass, now: UnixMillis) -> bool {
+    let is_bypassed = retention.mode == RetentionMode::Governance && bypass == Bypass::Governance;
+    now < retention.until && !is_bypassed
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Bypass, LegalHold, ObjectLock};
-    use crate::directory::{LockRule, Retention, RetentionMode, RetentionPeriod};
     use crate::env::UnixMillis;
+    use crate::registry::{LockRule, Retention, RetentionMode, RetentionPeriod};
 
     const NOW: UnixMillis = UnixMillis(1_000);
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_deleted_only_when_nothing_binds_the_caller() {
+    fn deletion_requires_that_no_lock_applies() {
         use RetentionMode::{Compliance, Governance};
 
         for (retention, hold, plain, bypassing) in [
@@ -128,9 +128,9 @@ mod tests {
             (until(Governance, 1_001), Some(LegalHold::On), false, false),
         ] {
             let lock = ObjectLock { retention, hold };
-            let may = |bypass| lock.allow_deletion(bypass, NOW).is_ok();
+            let is_allowed = |bypass| lock.check_deletion(bypass, NOW).is_ok();
             assert_eq!(
-                (may(Bypass::Nothing), may(Bypass::Governance)),
+                (is_allowed(Bypass::Nothing), is_allowed(Bypass::Governance)),
                 (plain, bypassing),
                 "{lock:?}"
             );
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_may_grow_and_nothing_else_while_it_binds() {
+    fn active_retention_can_only_be_extended() {
         use RetentionMode::{Compliance, Governance};
 
         for (before, after, plain, bypassing) in [
@@ -153,20 +153,20 @@ mod tests {
             (until(Compliance, 900), None, true, true),
         ] {
             let lock = ObjectLock { retention: before, hold: Some(LegalHold::On) };
-            let may = |bypass| match lock.retained(after, bypass, NOW) {
+            let is_allowed = |bypass| match lock.retained(after, bypass, NOW) {
                 Ok(changed) => {
                     assert_eq!(changed, ObjectLock { retention: after, ..lock });
                     true
                 }
                 Err(_) => false,
             };
-            let found = (may(Bypass::Nothing), may(Bypass::Governance));
+            let found = (is_allowed(Bypass::Nothing), is_allowed(Bypass::Governance));
             assert_eq!(found, (plain, bypassing), "{before:?} to {after:?}");
         }
     }
 
     #[test]
-    fn a_buckets_rule_is_for_versions_that_come_without_retention() {
+    fn default_retention_applies_only_without_explicit_retention() {
         let rule =
             LockRule { default: Some((RetentionMode::Governance, RetentionPeriod::Years(1))) };
         let held = ObjectLock { retention: None, hold: Some(LegalHold::On) };

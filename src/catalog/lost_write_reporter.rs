@@ -7,108 +7,113 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::directory::{ask, bucket_of};
 use crate::env::{Monotonic, NextStep, Step, Worker};
+use crate::registry::{bucket_of, call_peer};
 use crate::replication::{ReplicaSet, ReplicationError, RowKey, TableId};
 use crate::store::{Batch, Family};
 use crate::types::NodeId;
 
 use super::error::CatalogError;
-use super::lost_writes::{AT_ONCE, LOST, LostWrite, Place, UNTOLD, Untold, after};
-use super::remote::{CatalogReply, CatalogRequest};
+use super::lost_writes::{
+    BATCH_ROWS, ConflictRow, LOST_WRITES, LostWrite, UNREPORTED_PREFIX, UnreportedWrite, after,
+};
+use super::messages::{CatalogReply, CatalogRequest};
 use super::service::Catalog;
 
 /// The interval at which entries are reported to the first replica of their row.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The longest interval, used when many entries are waiting for unreachable replicas.
-const TELL_EVERY_MAX: Duration = Duration::from_secs(600);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// The interval at which expired entries are deleted.
-const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 
 impl Catalog {
     /// Returns the worker that reports lost writes to the first replica of each row and deletes
     /// expired entries.
-    pub(super) fn loss_teller(&self) -> Worker {
+    pub(super) fn lost_write_worker(&self) -> Worker {
         let step: Step<(Self, Monotonic)> =
-            |(catalog, swept)| catalog.tell_and_sweep(swept).map(Some).boxed();
+            |(catalog, swept_at)| catalog.report_and_sweep(swept_at).map(Some).boxed();
         let state = (self.clone(), self.coordinator.site().clock.monotonic());
-        Worker::new("lost writes", NextStep::after(TELL_EVERY), state, step)
+        Worker::new("lost writes", NextStep::after(REPORT_INTERVAL), state, step)
     }
 
-    async fn tell_and_sweep(&self, swept: &mut Monotonic) -> NextStep {
-        let told = self.tell_lost().await;
-        if let Err(error) = &told {
+    async fn report_and_sweep(&self, swept_at: &mut Monotonic) -> NextStep {
+        let result = self.report_lost_writes().await;
+        if let Err(error) = &result {
             tracing::debug!(%error, "reporting lost writes failed and will be retried");
         }
         let now = self.coordinator.site().clock.monotonic();
-        if now.since(*swept) >= SWEEP_EVERY {
-            *swept = now;
+        if now.since(*swept_at) >= SWEEP_INTERVAL {
+            *swept_at = now;
             if let Err(error) = self.lost_writes.sweep().await {
                 tracing::warn!(%error, "failed to delete expired lost-write entries");
             }
         }
         // Every pass rereads the pending entries, so the interval grows with their number.
-        let left = told.as_ref().map_or(0, |left| *left);
-        let pages = u32::try_from(1 + left / AT_ONCE).unwrap_or(u32::MAX);
-        NextStep::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
+        let pending = result.as_ref().map_or(0, |pending| *pending);
+        let pages = u32::try_from(1 + pending / BATCH_ROWS).unwrap_or(u32::MAX);
+        NextStep::after(REPORT_INTERVAL.saturating_mul(pages).min(REPORT_INTERVAL_MAX))
+            .telling(&result)
     }
 
     /// Reports all pending entries. Returns the number that remain pending.
-    async fn tell_lost(&self) -> Result<usize, CatalogError> {
-        let (mut start, mut left, mut silent) = (vec![UNTOLD], 0, BTreeSet::new());
+    async fn report_lost_writes(&self) -> Result<usize, CatalogError> {
+        let (mut start, mut pending, mut unresponsive) =
+            (vec![UNREPORTED_PREFIX], 0, BTreeSet::new());
         loop {
-            let page = self.lost_writes.untold(start).await.map_err(ReplicationError::from)?;
-            let Some(last) = page.last() else { return Ok(left) };
+            let page = self.lost_writes.unreported(start).await.map_err(ReplicationError::from)?;
+            let Some(last) = page.last() else { return Ok(pending) };
             start = after(&last.key);
-            let is_last = page.len() < AT_ONCE;
+            let is_last = page.len() < BATCH_ROWS;
             let mut done = Batch::new();
-            for Untold { key, listed, lost } in page {
-                let told = self.tell_one(listed, lost, &mut silent).await;
-                let is_done = told.unwrap_or_else(|error| {
+            for UnreportedWrite { key, listed, lost } in page {
+                let result = self.report_lost_write(listed, lost, &mut unresponsive).await;
+                let is_done = result.unwrap_or_else(|error| {
                     tracing::debug!(%error, "reporting a lost write failed and will be retried");
                     false
                 });
                 match is_done {
                     true => done.delete(Family::Conflicts, key),
-                    false => left += 1,
+                    false => pending += 1,
                 }
             }
             self.lost_writes.rows.commit(done).await.map_err(ReplicationError::from)?;
             if is_last {
-                return Ok(left);
+                return Ok(pending);
             }
         }
     }
 
     /// Reports a lost write to the first replica of its row, and returns whether the entry is
-    /// finished. Replicas in `silent` are skipped, and a replica that does not respond is added to
+    /// finished. Replicas in `unresponsive` are skipped, and a replica that does not respond is added to
     /// that set.
-    async fn tell_one(
+    async fn report_lost_write(
         &self,
         key: Bytes,
         lost: Bytes,
-        silent: &mut BTreeSet<NodeId>,
+        unresponsive: &mut BTreeSet<NodeId>,
     ) -> Result<bool, CatalogError> {
-        let Some(place) = Place::of(&key) else { return Ok(true) };
-        let bucket = bucket_of(&place.row.routing).and_then(|id| self.directory.bucket_by_id(id));
+        let Some(conflict_row) = ConflictRow::of(&key) else { return Ok(true) };
+        let bucket =
+            bucket_of(&conflict_row.row.routing).and_then(|id| self.directory.bucket_by_id(id));
         let Some(bucket) = bucket else { return Ok(true) };
         let layout = self.coordinator.layout()?;
-        let keepers = ReplicaSet::of(&layout, place.partition);
-        match keepers.owners(usize::from(bucket.n)).first() {
+        let replica_set = ReplicaSet::of(&layout, conflict_row.partition);
+        match replica_set.owners(usize::from(bucket.n)).first() {
             Some(&first) if first == self.coordinator.site().node => {
-                LOST.inc();
+                LOST_WRITES.inc();
                 Ok(true)
             }
-            Some(first) if silent.contains(first) => Ok(false),
+            Some(first) if unresponsive.contains(first) => Ok(false),
             Some(&first) => {
                 let request = CatalogRequest::TakeLost { key, lost };
-                let answer = ask(&self.coordinator, first, &request).await;
-                if answer.is_err() {
-                    silent.insert(first);
+                let response = call_peer(&self.coordinator, first, &request).await;
+                if response.is_err() {
+                    unresponsive.insert(first);
                 }
-                match answer? {
+                match response? {
                     CatalogReply::Failed { error } => Err(error.into()),
                     _ => Ok(true),
                 }
@@ -118,16 +123,17 @@ impl Catalog {
     }
 
     /// Returns the lost writes of an object as recorded by one replica.
-    pub(super) async fn lost_at(
+    pub(super) async fn lost_writes_on(
         &self,
-        owner: NodeId,
+        replica: NodeId,
         row: &RowKey,
     ) -> Result<Vec<LostWrite>, CatalogError> {
         let (routing, sort) = (row.routing.clone(), row.sort.clone());
-        if owner == self.coordinator.site().node {
-            return self.lost_here(routing, sort);
+        if replica == self.coordinator.site().node {
+            return self.local_lost_writes(routing, sort);
         }
-        match ask(&self.coordinator, owner, &CatalogRequest::Lost { routing, sort }).await? {
+        match call_peer(&self.coordinator, replica, &CatalogRequest::Lost { routing, sort }).await?
+        {
             CatalogReply::Lost { lost } => Ok(lost),
             CatalogReply::Failed { error } => Err(error.into()),
             other => {
@@ -137,7 +143,7 @@ impl Catalog {
     }
 
     /// Returns the lost writes of an object as recorded by this node.
-    pub(super) fn lost_here(
+    pub(super) fn local_lost_writes(
         &self,
         routing: Bytes,
         sort: Bytes,

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::causality::{Dot, Stamp};
 use crate::codec::{Format, decode_format, encode_format};
-use crate::directory::LocalCopy;
 use crate::env::{UnixMillis, metrics};
+use crate::registry::RegistryCache;
 use crate::replication::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
@@ -31,17 +31,17 @@ use super::rows::ObjectRow;
 /// The maximum number of lost writes recorded per key. Older entries are deleted.
 const PER_KEY_MAX: usize = 32;
 /// How long a lost write is retained.
-const KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
+const RETENTION: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// The delay before an entry is reported. By then it is known whether the write was reissued.
-const SETTLED_AFTER: Duration = Duration::from_secs(15);
+const REPORT_DELAY: Duration = Duration::from_secs(15);
 /// The number of entries reported or deleted per batch.
-pub(super) const AT_ONCE: usize = 256;
+pub(super) const BATCH_ROWS: usize = 256;
 
 /// The key prefixes of the per-row lists and of the entries that are not yet reported.
-const LISTED: u8 = b'l';
-pub(super) const UNTOLD: u8 = b'u';
+const LIST_PREFIX: u8 = b'l';
+pub(super) const UNREPORTED_PREFIX: u8 = b'u';
 
-pub(super) static LOST: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static LOST_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_lww_conflicts_total",
         "Writes that lost to a concurrent write. Each is counted once, by the first replica of \
@@ -81,24 +81,24 @@ impl Format for LostWrite {
 }
 
 impl LostWrite {
-    fn is_too_old(&self, now: UnixMillis) -> bool {
-        Duration::from_millis(now.0.saturating_sub(self.noted.0)) > KEPT
+    fn is_expired(&self, now: UnixMillis) -> bool {
+        Duration::from_millis(now.0.saturating_sub(self.noted.0)) > RETENTION
     }
 }
 
 /// The row to which a list of lost writes belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ConflictRow {
     pub(super) partition: Partition,
     pub(super) row: RowKey,
 }
 
-impl Place {
+impl ConflictRow {
     /// Returns the key prefix of the row's lost writes. Variable-length fields are length-prefixed,
     /// so no row's prefix is a prefix of another row's.
     fn prefix(&self) -> BytesMut {
         let mut key = BytesMut::with_capacity(64 + self.row.sort.len());
-        key.extend_from_slice(&[LISTED]);
+        key.extend_from_slice(&[LIST_PREFIX]);
         key.extend_from_slice(&self.partition.to_be_bytes());
         for part in [&self.row.routing, &self.row.sort] {
             key.extend_from_slice(&u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());
@@ -116,9 +116,9 @@ impl Place {
         key.freeze()
     }
 
-    /// Parses a key produced by [`Place::key`].
+    /// Parses a key produced by [`ConflictRow::key`].
     pub(super) fn of(key: &[u8]) -> Option<Self> {
-        let mut rest = key.strip_prefix(&[LISTED])?;
+        let mut rest = key.strip_prefix(&[LIST_PREFIX])?;
         let partition = Partition(rest.try_get_u32().ok()?);
         let mut part = || {
             let length = usize::from(rest.try_get_u16().ok()?);
@@ -131,12 +131,12 @@ impl Place {
     }
 }
 
-fn untold_key(noted: UnixMillis, listed: &[u8]) -> Vec<u8> {
-    [&[UNTOLD][..], &noted.0.to_be_bytes(), listed].concat()
+fn unreported_key(noted: UnixMillis, listed: &[u8]) -> Vec<u8> {
+    [&[UNREPORTED_PREFIX][..], &noted.0.to_be_bytes(), listed].concat()
 }
 
 /// A lost write that has not been reported to the first replica of its row.
-pub(super) struct Untold {
+pub(super) struct UnreportedWrite {
     pub(super) key: Bytes,
     /// The entry's key in the row's list.
     pub(super) listed: Bytes,
@@ -147,28 +147,34 @@ pub(super) struct Untold {
 pub(super) struct LostWrites {
     pub(super) rows: Rows,
     site: Arc<NodeContext>,
-    copy: Arc<LocalCopy>,
+    registry: Arc<RegistryCache>,
 }
 
 impl LostWrites {
-    pub(super) fn new(rows: Rows, site: Arc<NodeContext>, copy: Arc<LocalCopy>) -> Arc<Self> {
-        LazyLock::force(&LOST);
-        Arc::new(Self { rows, site, copy })
+    pub(super) fn new(
+        rows: Rows,
+        site: Arc<NodeContext>,
+        registry: Arc<RegistryCache>,
+    ) -> Arc<Self> {
+        LazyLock::force(&LOST_WRITES);
+        Arc::new(Self { rows, site, registry })
     }
 
     /// Records the losing write if `change` merges two concurrent writes.
-    pub(super) fn note_conflict(
+    pub(super) fn record_conflict(
         &self,
         change: &Change<'_>,
         incoming: ObjectRow,
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
-        let place = Place { partition: change.partition, row: change.row.clone() };
+        let conflict_row = ConflictRow { partition: change.partition, row: change.row.clone() };
         if let Some(repeated) = incoming.version.repeats {
-            self.forget(&place.key(repeated), batch)?;
+            self.remove_entry(&conflict_row.key(repeated), batch)?;
         }
-        let sloppy =
-            self.copy.bucket_by_id(incoming.bucket).is_some_and(|bucket| bucket.level.is_sloppy());
+        let sloppy = self
+            .registry
+            .bucket_by_id(incoming.bucket)
+            .is_some_and(|bucket| bucket.level.is_sloppy());
         let Some(Ok(before)) = change.before.filter(|_| sloppy).map(decode_format::<ObjectRow>)
         else {
             return Ok(());
@@ -176,7 +182,7 @@ impl LostWrites {
         if !before.version.is_concurrent_with(&incoming.version) {
             return Ok(());
         }
-        self.forget_replaced(&place, [&before, &incoming], batch)?;
+        self.remove_replaced(&conflict_row, [&before, &incoming], batch)?;
         if before.version.seen.contains(incoming.version.dot) {
             // The write was already merged on another replica, which handled the conflict.
             return Ok(());
@@ -193,62 +199,66 @@ impl LostWrites {
             by: Some(winner.version.dot),
             noted: self.site.clock.wall(),
         };
-        let key = place.key(lost.dot);
+        let key = conflict_row.key(lost.dot);
         if self.rows.newest(Family::Conflicts, &key)?.is_some() {
             return Ok(());
         }
-        self.make_room(&place, batch)?;
+        self.trim_list(&conflict_row, batch)?;
         let value = Bytes::from(encoded(&lost)?);
-        batch.put(Family::Conflicts, untold_key(lost.noted, &key), value.clone());
+        batch.put(Family::Conflicts, unreported_key(lost.noted, &key), value.clone());
         batch.put(Family::Conflicts, key, value);
         Ok(())
     }
 
     /// Removes entries for writes that one of the `concurrent` writes replaced without having seen
     /// the recorded winner (invariant 3).
-    fn forget_replaced(
+    fn remove_replaced(
         &self,
-        place: &Place,
+        conflict_row: &ConflictRow,
         concurrent: [&ObjectRow; 2],
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
-        for (key, lost) in self.listed(place)? {
+        for (key, lost) in self.listed(conflict_row)? {
             let replaced = |row: &&ObjectRow| {
                 row.version.knew_of(lost.dot)
                     && lost.by.is_some_and(|winner| !row.version.knew_of(winner))
             };
             if concurrent.iter().any(replaced) {
-                self.forget(&key, batch)?;
+                self.remove_entry(&key, batch)?;
             }
         }
         Ok(())
     }
 
     /// Removes an entry and its pending report.
-    fn forget(&self, key: &[u8], batch: &mut Batch) -> Result<(), ReplicationError> {
+    fn remove_entry(&self, key: &[u8], batch: &mut Batch) -> Result<(), ReplicationError> {
         let Some(listed) = self.rows.newest(Family::Conflicts, key)? else { return Ok(()) };
         let lost = decode_format::<LostWrite>(&listed)?;
-        batch.delete(Family::Conflicts, untold_key(lost.noted, key));
+        batch.delete(Family::Conflicts, unreported_key(lost.noted, key));
         batch.delete(Family::Conflicts, Bytes::copy_from_slice(key));
         Ok(())
     }
 
     /// Removes expired and excess entries from the row's list.
-    fn make_room(&self, place: &Place, batch: &mut Batch) -> Result<(), ReplicationError> {
-        let mut listed = self.listed(place)?;
+    fn trim_list(
+        &self,
+        conflict_row: &ConflictRow,
+        batch: &mut Batch,
+    ) -> Result<(), ReplicationError> {
+        let mut listed = self.listed(conflict_row)?;
         listed.sort_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
         let now = self.site.clock.wall();
         for (at, (key, lost)) in listed.iter().enumerate() {
-            if at + 1 >= PER_KEY_MAX || lost.is_too_old(now) {
+            if at + 1 >= PER_KEY_MAX || lost.is_expired(now) {
                 batch.delete(Family::Conflicts, key.clone());
             }
         }
         Ok(())
     }
 
-    fn listed(&self, place: &Place) -> Result<Vec<(Bytes, LostWrite)>, StoreError> {
+    fn listed(&self, conflict_row: &ConflictRow) -> Result<Vec<(Bytes, LostWrite)>, StoreError> {
         let mut listed = Vec::new();
-        let range = KeyRange::prefix(place.prefix().to_vec());
+        let range = KeyRange::prefix(conflict_row.prefix().to_vec());
         self.rows.meta().scan(Family::Conflicts, &range, &mut |key, value| {
             match decode_format::<LostWrite>(value) {
                 Ok(lost) => listed.push((Bytes::copy_from_slice(key), lost)),
@@ -265,32 +275,32 @@ impl LostWrites {
         partition: Partition,
         row: &RowKey,
     ) -> Result<Vec<LostWrite>, StoreError> {
-        let listed = self.listed(&Place { partition, row: row.clone() })?;
+        let listed = self.listed(&ConflictRow { partition, row: row.clone() })?;
         let mut lost: Vec<LostWrite> = listed.into_iter().map(|(_, lost)| lost).collect();
         lost.sort_by_key(|lost| std::cmp::Reverse(lost.stamp));
         Ok(lost)
     }
 
     /// Stores an entry that another replica reported, and counts it if it is new.
-    pub(super) async fn take_told(&self, key: Bytes, lost: Bytes) -> Result<(), CatalogError> {
-        let place = Place::of(&key).ok_or_else(unreadable)?;
-        let noted = decode_format::<LostWrite>(&lost).map_err(|_| unreadable())?;
-        if place.key(noted.dot) != key {
-            return Err(unreadable());
+    pub(super) async fn accept_report(&self, key: Bytes, lost: Bytes) -> Result<(), CatalogError> {
+        let conflict_row = ConflictRow::of(&key).ok_or_else(decode_error)?;
+        let noted = decode_format::<LostWrite>(&lost).map_err(|_| decode_error())?;
+        if conflict_row.key(noted.dot) != key {
+            return Err(decode_error());
         }
         // Hold the lock of the object's row, like every other change to its list.
-        let object = place.row.stored(place.partition);
-        let taken = self.rows.update(Family::Objects, object, |_| {
+        let object = conflict_row.row.stored(conflict_row.partition);
+        let is_new = self.rows.update(Family::Objects, object, |_| {
             let known = self.rows.newest(Family::Conflicts, &key)?.is_some();
             let mut batch = Batch::new();
             if !known {
-                self.make_room(&place, &mut batch)?;
+                self.trim_list(&conflict_row, &mut batch)?;
                 batch.put(Family::Conflicts, key.clone(), lost);
             }
             Ok::<_, ReplicationError>(RowUpdate { batch, outcome: !known })
         });
-        if taken.await.map_err(ReplicationError::from)?? {
-            LOST.inc();
+        if is_new.await.map_err(ReplicationError::from)?? {
+            LOST_WRITES.inc();
         }
         Ok(())
     }
@@ -299,7 +309,7 @@ impl LostWrites {
     pub(super) async fn sweep(&self) -> Result<(), StoreError> {
         let mut start = Vec::new();
         loop {
-            let old = self.too_old(start).await?;
+            let old = self.expired_keys(start).await?;
             let Some(last) = old.last() else { return Ok(()) };
             start = after(last);
             let mut batch = Batch::new();
@@ -309,17 +319,17 @@ impl LostWrites {
     }
 
     /// Returns the keys of one batch of expired entries, starting at `start`.
-    async fn too_old(&self, start: Vec<u8>) -> Result<Vec<Bytes>, StoreError> {
+    async fn expired_keys(&self, start: Vec<u8>) -> Result<Vec<Bytes>, StoreError> {
         let now = self.site.clock.wall();
         let range = KeyRange { start, end: None };
         self.rows
             .scan_with(move |meta| {
                 let mut found = Vec::new();
                 meta.scan(Family::Conflicts, &range, &mut |key, lost| {
-                    if decode_format::<LostWrite>(lost).is_ok_and(|lost| lost.is_too_old(now)) {
+                    if decode_format::<LostWrite>(lost).is_ok_and(|lost| lost.is_expired(now)) {
                         found.push(Bytes::copy_from_slice(key));
                     }
-                    if found.len() < AT_ONCE { Visit::Next } else { Visit::Stop }
+                    if found.len() < BATCH_ROWS { Visit::Next } else { Visit::Stop }
                 })?;
                 Ok(found)
             })
@@ -327,18 +337,21 @@ impl LostWrites {
     }
 
     /// Returns one batch of entries that are old enough to report, starting at `start`.
-    pub(super) async fn untold(&self, start: Vec<u8>) -> Result<Vec<Untold>, StoreError> {
-        let settled = u64::try_from(SETTLED_AFTER.as_millis()).unwrap_or(u64::MAX);
+    pub(super) async fn unreported(
+        &self,
+        start: Vec<u8>,
+    ) -> Result<Vec<UnreportedWrite>, StoreError> {
+        let settled = u64::try_from(REPORT_DELAY.as_millis()).unwrap_or(u64::MAX);
         let until = UnixMillis(self.site.clock.wall().0.saturating_sub(settled));
-        let range = KeyRange { start, end: Some(untold_key(until, &[])) };
+        let range = KeyRange { start, end: Some(unreported_key(until, &[])) };
         self.rows
             .scan_with(move |meta| {
                 let mut found = Vec::new();
                 meta.scan(Family::Conflicts, &range, &mut |key, lost| {
                     let listed = key.get(9..).map(Bytes::copy_from_slice).unwrap_or_default();
                     let key = Bytes::copy_from_slice(key);
-                    found.push(Untold { key, listed, lost: Bytes::copy_from_slice(lost) });
-                    if found.len() < AT_ONCE { Visit::Next } else { Visit::Stop }
+                    found.push(UnreportedWrite { key, listed, lost: Bytes::copy_from_slice(lost) });
+                    if found.len() < BATCH_ROWS { Visit::Next } else { Visit::Stop }
                 })?;
                 Ok(found)
             })
@@ -351,7 +364,7 @@ pub(super) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-fn unreadable() -> CatalogError {
+fn decode_error() -> CatalogError {
     CatalogError::Internal { reason: "cannot decode a lost-write entry from a peer".into() }
 }
 
@@ -367,32 +380,39 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use super::{AT_ONCE, LostWrite, LostWrites, Place, UNTOLD, after, encoded, untold_key};
+    use super::{
+        BATCH_ROWS, ConflictRow, LostWrite, LostWrites, UNREPORTED_PREFIX, after, encoded,
+        unreported_key,
+    };
     use crate::causality::{Actor, Dot, HybridTime, Stamp};
-    use crate::directory::{LocalCopy, SecretBox};
     use crate::env::{Clock, OsClock, OsEntropy, TokioTasks, UnixMillis};
+    use crate::registry::{RegistryCache, SecretBox};
     use crate::replication::{NodeContext, RowKey, TableId};
     use crate::ring::Partition;
     use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
     use crate::types::NodeId;
 
-    fn place(routing: Vec<u8>, sort: Vec<u8>) -> Place {
+    fn conflict_row(routing: Vec<u8>, sort: Vec<u8>) -> ConflictRow {
         let row = RowKey { table: TableId::Objects, routing: routing.into(), sort: sort.into() };
-        Place { partition: Partition(7), row }
+        ConflictRow { partition: Partition(7), row }
     }
 
-    fn conflicts(folder: &Path) -> Arc<LostWrites> {
-        let meta = RocksMeta::open(folder, MetaOptions::default()).unwrap();
+    fn conflicts(directory: &Path) -> Arc<LostWrites> {
+        let meta = RocksMeta::open(directory, MetaOptions::default()).unwrap();
         let tasks = Arc::new(TokioTasks::current());
         let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
         let seams = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
         let site = NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
-        LostWrites::new(rows, site, LocalCopy::new(SecretBox::new(b"secret").unwrap()))
+        LostWrites::new(rows, site, RegistryCache::new(SecretBox::new(b"secret").unwrap()))
     }
 
     /// Records unreported lost writes for a row. `minutes` gives the age of each.
-    async fn list(conflicts: &LostWrites, place: &Place, minutes: impl Iterator<Item = u64>) {
+    async fn list(
+        conflicts: &LostWrites,
+        conflict_row: &ConflictRow,
+        minutes: impl Iterator<Item = u64>,
+    ) {
         let (node, now) = (NodeId::from_bytes([1; 16]), conflicts.site.clock.wall());
         let stamp = Stamp { time: HybridTime(1), node };
         let mut batch = Batch::new();
@@ -406,53 +426,53 @@ mod tests {
                 by: None,
                 noted: UnixMillis(now.0 - minutes * 60_000),
             };
-            let (key, value) = (place.key(lost.dot), encoded(&lost).unwrap());
-            batch.put(Family::Conflicts, untold_key(lost.noted, &key), value.clone());
+            let (key, value) = (conflict_row.key(lost.dot), encoded(&lost).unwrap());
+            batch.put(Family::Conflicts, unreported_key(lost.noted, &key), value.clone());
             batch.put(Family::Conflicts, key, value);
         }
         conflicts.rows.commit(batch).await.unwrap();
     }
 
     #[tokio::test]
-    async fn a_lost_write_is_forgotten_after_thirty_days() {
-        let folder = tempfile::tempdir().unwrap();
-        let conflicts = conflicts(folder.path());
-        let place = place(vec![9; 18], b"key".to_vec());
-        let days = [1_u64, 29].into_iter().chain(std::iter::repeat_n(31, AT_ONCE + 1));
-        list(&conflicts, &place, days.map(|days| days * 24 * 60)).await;
+    async fn lost_write_expires_after_thirty_days() {
+        let directory = tempfile::tempdir().unwrap();
+        let conflicts = conflicts(directory.path());
+        let conflict_row = conflict_row(vec![9; 18], b"key".to_vec());
+        let days = [1_u64, 29].into_iter().chain(std::iter::repeat_n(31, BATCH_ROWS + 1));
+        list(&conflicts, &conflict_row, days.map(|days| days * 24 * 60)).await;
 
         conflicts.sweep().await.unwrap();
 
-        assert_eq!(conflicts.of_row(place.partition, &place.row).unwrap().len(), 2);
-        assert_eq!(conflicts.untold(vec![UNTOLD]).await.unwrap().len(), 2);
+        assert_eq!(conflicts.of_row(conflict_row.partition, &conflict_row.row).unwrap().len(), 2);
+        assert_eq!(conflicts.unreported(vec![UNREPORTED_PREFIX]).await.unwrap().len(), 2);
     }
 
     #[tokio::test]
-    async fn what_cannot_be_told_hides_nothing_that_was_noted_later() {
-        let folder = tempfile::tempdir().unwrap();
-        let conflicts = conflicts(folder.path());
-        let place = place(vec![9; 18], b"key".to_vec());
-        list(&conflicts, &place, std::iter::repeat_n(5, AT_ONCE).chain([1])).await;
+    async fn pending_reports_do_not_block_later_ones() {
+        let directory = tempfile::tempdir().unwrap();
+        let conflicts = conflicts(directory.path());
+        let conflict_row = conflict_row(vec![9; 18], b"key".to_vec());
+        list(&conflicts, &conflict_row, std::iter::repeat_n(5, BATCH_ROWS).chain([1])).await;
 
-        let first = conflicts.untold(vec![UNTOLD]).await.unwrap();
-        let rest = conflicts.untold(after(&first[AT_ONCE - 1].key)).await.unwrap();
+        let first = conflicts.unreported(vec![UNREPORTED_PREFIX]).await.unwrap();
+        let rest = conflicts.unreported(after(&first[BATCH_ROWS - 1].key)).await.unwrap();
 
-        assert_eq!((first.len(), rest.len()), (AT_ONCE, 1));
+        assert_eq!((first.len(), rest.len()), (BATCH_ROWS, 1));
     }
 
     proptest! {
         #[test]
-        fn a_list_is_found_by_its_row_and_by_no_other(
+        fn list_prefix_matches_only_its_own_row(
             sort in prop::collection::vec(any::<u8>(), 0..40),
             other in prop::collection::vec(any::<u8>(), 0..40),
         ) {
             let actor = Actor { node: NodeId::from_bytes([1; 16]), boot: 2, stint: 3 };
             let dot = Dot { actor, counter: 4 };
-            let (mine, others) = (place(vec![9; 18], sort.clone()), place(vec![9; 18], other.clone()));
+            let (mine, others) = (conflict_row(vec![9; 18], sort.clone()), conflict_row(vec![9; 18], other.clone()));
 
             let key = mine.key(dot);
 
-            prop_assert_eq!(Place::of(&key), Some(mine.clone()));
+            prop_assert_eq!(ConflictRow::of(&key), Some(mine.clone()));
             prop_assert!(key.starts_with(&mine.prefix()));
             prop_assert_eq!(key.starts_with(&others.prefix()), sort == other);
             let _: Bytes = key;

@@ -13,88 +13,89 @@
 //! 5. An acknowledged value of the key-value API is retained until a client that has seen it
 //!    supersedes it. In a register, it is retained until any later write replaces it.
 
-mod backlog;
 mod body;
 mod checksum;
 mod classes;
-mod companion;
 mod compat;
 mod condition;
 mod contents;
-mod counting;
 mod encoding_policy;
 mod encryption;
 mod encryption_error;
 mod error;
-mod head;
+mod gc;
 mod key_generation;
 mod key_messages;
-mod keys;
 mod kms_attributes;
+mod kms_keys;
 mod locks;
 mod lost_write_reporter;
 mod lost_writes;
+mod messages;
 mod object_keys;
+mod object_record;
 mod objects;
-mod outer_keys;
-mod pages;
+mod pagination;
 mod quota_ledger;
 mod quotas;
-mod reclaim;
 mod records;
 mod reencode;
-mod remote;
+mod reencode_backlog;
 mod rotation;
+mod row_keys;
 mod rows;
 mod service;
 mod start;
 mod uploads;
+mod usage;
 mod values;
 mod version_name;
 mod versions;
+mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
-pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
-pub use classes::{ClassFault, ClassSettings, Classes, Keeping};
-pub use companion::HeadCompanion;
-pub use condition::{Likeness, WriteCondition};
+pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};
+pub use condition::{ExpectedAttributes, WriteCondition};
 pub use contents::BucketContents;
-pub use encryption::{Encryption, KeptBy, NewEncryption};
-pub use encryption_error::{EncryptionError, KeeperError};
+pub use encryption::{Encryption, MasterKeyRef, NewEncryption};
+pub use encryption_error::{EncryptionError, KmsError};
 pub use error::CatalogError;
-pub use head::PutReceipt;
+pub use gc::{GarbageCollector, GcSettings};
 pub use key_generation::{KeyGeneration, KeySource};
 pub use key_messages::Dependents;
 pub use kms_attributes::KmsAttributes;
+pub use kms_keys::KeyManagementService;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
+pub use object_record::PutReceipt;
 pub use objects::{
-    ByteStream, KeptBody, KeptExtent, KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory,
-    ObjectReader, ObjectSettingsChange, OwnerHolds, StandingWrite,
+    BodyPlacement, ByteStream, CurrentWrite, ExtentPlacement, KeyLocation, ListEntry, ListObjects,
+    ListPage, ObjectHistory, ObjectReader, ObjectSettingsChange, ReplicaContents,
 };
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
-pub use outer_keys::OuterKeeper;
-pub use reclaim::{CollectionSettings, GarbageCollector};
 pub use records::{
-    LateKey, NewObject, ObjectHead, ObjectSettings, PartFacts, PartSummary, UploadSummary,
+    LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };
-pub use rotation::{KeyCensus, KeyRotation, RetireError, Rewrapped, WhenInUse};
+pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
 pub use service::{Catalog, CatalogLimits};
 pub use start::CatalogParts;
 pub use uploads::{
-    Completion, ListParts, ListUploads, NamedPart, NewPart, PartsPage, Uploads, UploadsPage,
-    WholeChecksum,
+    CompletedPart, CompletionRequest, ExpectedChecksum, ListParts, ListUploads, NewPart, PartsPage,
+    Uploads, UploadsPage,
 };
 pub use values::{
-    KV_VALUE_MAX, KvBase, KvEntry, KvPage, KvPlace, KvRead, KvScan, KvStore, KvValueRead,
-    KvWritten, kv_after_prefix, kv_context_scope,
+    KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvStore, KvValueRead,
+    KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 pub use version_name::{InvalidVersionId, VersionId, VersionName};
 pub use versions::{
-    ChangeLock, Deletion, ListVersions, ListedVersion, Removal, VersionEntry, VersionsPage,
+    ChangeLock, DeletionRequest, DeletionResult, ListVersions, ListedVersion, VersionEntry,
+    VersionsPage,
 };
+pub use write_hook::CatalogWriteHook;
 
 pub(crate) use key_generation::vault_key_version;
 pub(crate) use values::PartialRead;

@@ -1,18 +1,18 @@
 //! Data keys of encrypted objects: generates, unwraps and rewraps them under their master keys.
 
 use crate::cipher::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WrappingKey};
-use crate::directory::{BucketRecord, Directory, KeyName, NamedKey};
+use crate::registry::{BucketRecord, KeyName, NamedKey, Registry};
 use crate::replication::{Coordinator, Outcome};
 use crate::types::Key;
 
-use super::encryption::{Encryption, KeptBy, NewEncryption};
+use super::encryption::{Encryption, MasterKeyRef, NewEncryption};
 use super::encryption_error::EncryptionError;
 use super::error::CatalogError;
 use super::key_generation::KeyGeneration;
 use super::service::Catalog;
 
 /// Returns the associated data that binds a data key to its bucket and object key.
-fn subject(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
+fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
     [&bucket.id.as_bytes()[..], key.as_bytes()].concat()
 }
 
@@ -27,29 +27,29 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        wanted: &NewEncryption,
+        requested: &NewEncryption,
     ) -> Result<Encryption, CatalogError> {
-        refuse_old_members(&self.coordinator)?;
-        let (kept_by, secret) = match wanted {
-            NewEncryption::Client(secret) => (KeptBy::Client, secret.clone()),
+        require_encryption_support(&self.coordinator)?;
+        let (kept_by, secret) = match requested {
+            NewEncryption::Client(secret) => (MasterKeyRef::Client, secret.clone()),
             NewEncryption::Cluster => {
                 let NamedKey { generation, secret, .. } = self.directory.usual_key().await?;
-                (KeptBy::Cluster { generation }, secret)
+                (MasterKeyRef::Cluster { generation }, secret)
             }
             NewEncryption::Named(name) => {
-                let own = match name {
+                let data_key = match name {
                     None => Some(self.directory.usual_key().await?),
                     Some(name) => self.directory.newest_key(name),
                 };
-                match (own, name) {
+                match (data_key, name) {
                     (Some(NamedKey { name, generation, secret, .. }), _) => {
-                        (KeptBy::Named { name, generation }, secret)
+                        (MasterKeyRef::Named { name, generation }, secret)
                     }
                     (None, name) => {
                         let name = name.clone().unwrap_or_else(KeyName::usual);
-                        let outer = self.kms().newest_outer_key(&name).await?;
-                        let secret = outer.wrapping_key();
-                        (KeptBy::Outer { name, encrypted: outer.encrypted }, secret)
+                        let intermediate = self.kms().current_intermediate_key(&name).await?;
+                        let secret = intermediate.wrapping_key();
+                        (MasterKeyRef::Outer { name, encrypted: intermediate.encrypted }, secret)
                     }
                 }
             }
@@ -58,26 +58,26 @@ impl Catalog {
         let mut random = [0; 2 * SALT_BYTES];
         random[..SALT_BYTES].copy_from_slice(&entropy.next_id());
         random[SALT_BYTES..].copy_from_slice(&entropy.next_id());
-        let (own, salt) = (ObjectKey::new(random), Salt::new(entropy.next_id()));
-        let wrapped = secret.wrap_key(&own, &subject(bucket, key), salt)?.into();
-        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: Some(own) })
+        let (data_key, salt) = (ObjectKey::new(random), Salt::new(entropy.next_id()));
+        let wrapped = secret.wrap_key(&data_key, &associated_data(bucket, key), salt)?.into();
+        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, data_key: Some(data_key) })
     }
 
-    /// Derives an SSE-S3 data key from `seed` and the cluster key `under`, so that several gateways
+    /// Derives an SSE-S3 data key from `seed` and the cluster key `master_key`, so that several gateways
     /// compute the same key without coordination.
     pub(super) fn derive_encryption(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        under: &NamedKey,
+        master_key: &NamedKey,
         seed: Salt,
     ) -> Result<Encryption, CatalogError> {
-        let subject = subject(bucket, key);
-        let own = under.secret.derive_key(seed, &subject)?;
+        let associated_data = associated_data(bucket, key);
+        let data_key = master_key.secret.derive_key(seed, &associated_data)?;
         let salt = Salt::new(self.coordinator.site().entropy.next_id());
-        let wrapped = under.secret.wrap_key(&own, &subject, salt)?.into();
-        let kept_by = KeptBy::Cluster { generation: under.generation };
-        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: None })
+        let wrapped = master_key.secret.wrap_key(&data_key, &associated_data, salt)?.into();
+        let kept_by = MasterKeyRef::Cluster { generation: master_key.generation };
+        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, data_key: None })
     }
 
     /// Rewraps an object's data key under the current generation of its master key. Returns whether
@@ -91,13 +91,15 @@ impl Catalog {
         let Some((kept_by, secret)) = self.successor_key(&encryption.kept_by).await? else {
             return Ok(false);
         };
-        let mut opened = Some(Box::new(encryption.clone()));
-        if encryption.own.is_none() {
-            self.open_key(bucket, key, &mut opened, None).await?;
+        let mut unwrapped = Some(Box::new(encryption.clone()));
+        if encryption.data_key.is_none() {
+            self.open_key(bucket, key, &mut unwrapped, None).await?;
         }
-        let own = opened.and_then(|opened| opened.own).ok_or(EncryptionError::OtherKey)?;
+        let data_key =
+            unwrapped.and_then(|unwrapped| unwrapped.data_key).ok_or(EncryptionError::OtherKey)?;
         let salt = Salt::of_wrapped(&encryption.wrapped)?;
-        encryption.wrapped = secret.wrap_key(&own, &subject(bucket, key), salt)?.into();
+        encryption.wrapped =
+            secret.wrap_key(&data_key, &associated_data(bucket, key), salt)?.into();
         encryption.kept_by = kept_by;
         Ok(true)
     }
@@ -106,18 +108,18 @@ impl Catalog {
     /// current or is a customer-provided key.
     async fn successor_key(
         &self,
-        old: &KeptBy,
-    ) -> Result<Option<(KeptBy, WrappingKey)>, CatalogError> {
+        old: &MasterKeyRef,
+    ) -> Result<Option<(MasterKeyRef, WrappingKey)>, CatalogError> {
         let Some(used) = old.key_generation() else { return Ok(None) };
         let mut new = old.clone();
         let secret = match &mut new {
-            KeptBy::Client => return Ok(None),
-            KeptBy::Outer { encrypted, .. } => {
-                let outer = self.kms().newest_outer_key(&used.name).await?;
-                encrypted.clone_from(&outer.encrypted);
-                outer.wrapping_key()
+            MasterKeyRef::Client => return Ok(None),
+            MasterKeyRef::Outer { encrypted, .. } => {
+                let intermediate = self.kms().current_intermediate_key(&used.name).await?;
+                encrypted.clone_from(&intermediate.encrypted);
+                intermediate.wrapping_key()
             }
-            KeptBy::Cluster { generation } | KeptBy::Named { generation, .. } => {
+            MasterKeyRef::Cluster { generation } | MasterKeyRef::Named { generation, .. } => {
                 let Some(newest) = self.directory.newest_key(&used.name) else {
                     return Err(missing_key(&self.directory, used).into());
                 };
@@ -129,7 +131,7 @@ impl Catalog {
         Ok(is_later.then_some((new, secret)))
     }
 
-    /// Rewraps a new object's data key if its master key was rotated during the upload. `drawn`
+    /// Rewraps a new object's data key if its master key was rotated during the upload. `original`
     /// still holds the unwrapped data key, so this works even if the earlier generation has been
     /// retired.
     pub(super) async fn follow_rotation(
@@ -137,17 +139,17 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         stored: &mut Encryption,
-        drawn: Encryption,
+        original: Encryption,
     ) {
-        stored.own = drawn.own;
+        stored.data_key = original.data_key;
         if let Err(error) = self.rewrap_key(bucket, key, stored).await {
             // The earlier wrapping is still valid, and the next rewrap finds it.
             tracing::debug!(%error, "failed to check a new object's master key for rotation");
         }
-        stored.own = None;
+        stored.data_key = None;
     }
 
-    /// Unwraps the data key of an object or upload for the current request. `clients` is the
+    /// Unwraps the data key of an object or upload for the current request. `customer_key` is the
     /// request's customer-provided key, which must be present if and only if the object uses SSE-C.
     ///
     /// # Errors
@@ -157,39 +159,46 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         encryption: &mut Option<Box<Encryption>>,
-        clients: Option<&WrappingKey>,
+        customer_key: Option<&WrappingKey>,
     ) -> Result<(), CatalogError> {
         let Some(encryption) = encryption else {
-            return clients.map_or(Ok(()), |_| Err(EncryptionError::NoClientsKey.into()));
+            return customer_key.map_or(Ok(()), |_| Err(EncryptionError::NoClientsKey.into()));
         };
-        let named = |name: &KeyName, generation| match clients {
+        let named = |name: &KeyName, generation| match customer_key {
             Some(_) => Err(EncryptionError::NoClientsKey.into()),
             None => cluster_key(&self.directory, name, generation),
         };
         let secret = match &encryption.kept_by {
-            KeptBy::Client => clients.cloned().ok_or(EncryptionError::NeedsClientsKey)?,
-            KeptBy::Cluster { generation } => named(&KeyName::usual(), *generation)?,
-            KeptBy::Named { name, generation } => named(name, *generation)?,
-            KeptBy::Outer { .. } if clients.is_some() => {
+            MasterKeyRef::Client => {
+                customer_key.cloned().ok_or(EncryptionError::NeedsClientsKey)?
+            }
+            MasterKeyRef::Cluster { generation } => named(&KeyName::usual(), *generation)?,
+            MasterKeyRef::Named { name, generation } => named(name, *generation)?,
+            MasterKeyRef::Outer { .. } if customer_key.is_some() => {
                 return Err(EncryptionError::NoClientsKey.into());
             }
-            KeptBy::Outer { name, encrypted } => self.kms().open_outer_key(name, encrypted).await?,
+            MasterKeyRef::Outer { name, encrypted } => {
+                self.kms().decrypt_intermediate_key(name, encrypted).await?
+            }
         };
-        let own = secret.unwrap_key(&encryption.wrapped, &subject(bucket, key));
-        let own = own.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
+        let data_key = secret.unwrap_key(&encryption.wrapped, &associated_data(bucket, key));
+        let data_key = data_key.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
         if let Some(kms) = &encryption.kms {
-            kms.verify(&own)?;
+            kms.verify(&data_key)?;
         }
-        encryption.own = Some(own);
+        encryption.data_key = Some(data_key);
         Ok(())
     }
 
     /// Checks that the object's cluster key still exists. It may have been retired while the body
     /// was uploaded.
-    pub(super) fn check_kept(&self, encryption: Option<&Encryption>) -> Result<(), CatalogError> {
+    pub(super) fn check_master_key_exists(
+        &self,
+        encryption: Option<&Encryption>,
+    ) -> Result<(), CatalogError> {
         let (name, generation) = match encryption.map(|encryption| &encryption.kept_by) {
-            Some(KeptBy::Cluster { generation }) => (KeyName::usual(), *generation),
-            Some(KeptBy::Named { name, generation }) => (name.clone(), *generation),
+            Some(MasterKeyRef::Cluster { generation }) => (KeyName::usual(), *generation),
+            Some(MasterKeyRef::Named { name, generation }) => (name.clone(), *generation),
             _ => return Ok(()),
         };
         cluster_key(&self.directory, &name, generation).map(drop)
@@ -198,7 +207,7 @@ impl Catalog {
 
 /// Returns the secret of one generation of a cluster key.
 pub(super) fn cluster_key(
-    directory: &Directory,
+    directory: &Registry,
     name: &KeyName,
     generation: u32,
 ) -> Result<WrappingKey, CatalogError> {
@@ -210,7 +219,7 @@ pub(super) fn cluster_key(
     }
 }
 
-fn missing_key(directory: &Directory, key: KeyGeneration) -> EncryptionError {
+fn missing_key(directory: &Registry, key: KeyGeneration) -> EncryptionError {
     match directory.is_key_retired(&key.name, key.generation) {
         true => EncryptionError::Retired(key),
         false => EncryptionError::NotLoaded(key),
@@ -218,7 +227,7 @@ fn missing_key(directory: &Directory, key: KeyGeneration) -> EncryptionError {
 }
 
 /// Returns an error if a member runs a release without encryption support.
-pub(super) fn refuse_old_members(coordinator: &Coordinator) -> Result<(), CatalogError> {
+pub(super) fn require_encryption_support(coordinator: &Coordinator) -> Result<(), CatalogError> {
     let Some(name) = coordinator.member_behind()? else { return Ok(()) };
     let reason =
         format!("node {name} runs a release that does not support encryption; upgrade it first");

@@ -24,18 +24,18 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::directory::settings::{Amount, Quota, Usage};
-use crate::directory::{BucketRecord, ask, shards};
 use crate::env::{Monotonic, metrics, probe};
+use crate::registry::settings::{Quota, StorageAmount, Usage};
+use crate::registry::{BucketRecord, call_peer, shards};
 use crate::types::NodeId;
 
-use super::counting::Counted;
 use super::error::CatalogError;
-use super::quota_ledger::{Book, Holder, LetIn};
-use super::remote::{CatalogReply, CatalogRequest};
+use super::messages::{CatalogReply, CatalogRequest};
+use super::quota_ledger::{QuotaLedger, QuotaReservation, QuotaScope};
 use super::service::Catalog;
+use super::usage::ShardUsage;
 
-static REFUSED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+static REJECTED_WRITES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_quota_refusals_total",
         "Writes rejected because they would exceed a quota.",
@@ -43,137 +43,149 @@ static REFUSED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
 });
 
 /// The age after which a count is refreshed.
-const AGE_MAX: Duration = Duration::from_secs(5);
+const COUNT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The minimum time between the last count and a recount for a write that would be rejected.
-const PAUSE: Duration = Duration::from_millis(500);
+const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 
 impl Catalog {
-    /// Reserves `more` against the quotas of the bucket and of its owner.
+    /// Reserves `amount_needed` against the quotas of the bucket and of its owner.
     ///
     /// # Errors
     /// Returns [`CatalogError::QuotaExceeded`] if either quota would be exceeded.
-    pub(super) async fn let_in(
+    pub(super) async fn reserve_quota(
         &self,
         bucket: &BucketRecord,
-        more: Amount,
-    ) -> Result<LetIn, CatalogError> {
+        amount_needed: StorageAmount,
+    ) -> Result<QuotaReservation, CatalogError> {
         let clock = Arc::clone(&self.coordinator.site().clock);
-        let mut let_in = LetIn { books: Vec::new(), amount: more, clock };
+        let mut reserve_quota =
+            QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
         let quota = bucket.settings.quota;
         if !quota.is_none() {
             let name = format!("bucket {}", bucket.name);
-            let book = self.let_in_to(Holder::Bucket(bucket.id), quota, (name, more)).await?;
-            let_in.books.push(book);
+            let ledger = self
+                .reserve_in_ledger(QuotaScope::Bucket(bucket.id), quota, (name, amount_needed))
+                .await?;
+            reserve_quota.ledgers.push(ledger);
         }
         if let Some((name, quota)) = self.directory.quota_of(&bucket.owner) {
-            let (name, holder) =
-                (format!("all buckets of {name}"), Holder::Owner(bucket.owner.clone()));
-            let_in.books.push(self.let_in_to(holder, quota, (name, more)).await?);
+            let (name, scope) =
+                (format!("all buckets of {name}"), QuotaScope::Owner(bucket.owner.clone()));
+            reserve_quota
+                .ledgers
+                .push(self.reserve_in_ledger(scope, quota, (name, amount_needed)).await?);
         }
-        Ok(let_in)
+        Ok(reserve_quota)
     }
 
-    async fn let_in_to(
+    async fn reserve_in_ledger(
         &self,
-        holder: Holder,
+        scope: QuotaScope,
         quota: Quota,
-        (name, more): (String, Amount),
-    ) -> Result<Arc<Book>, CatalogError> {
-        let book = Arc::clone(self.quotas.0.lock().entry(holder.clone()).or_default());
-        let let_in = || {
-            let mut known = book.known.lock();
-            let fits = quota.allows(known.amount() + more);
+        (name, amount_needed): (String, StorageAmount),
+    ) -> Result<Arc<QuotaLedger>, CatalogError> {
+        let ledger = Arc::clone(self.quotas.0.lock().entry(scope.clone()).or_default());
+        let reserve_quota = || {
+            let mut estimate = ledger.estimate.lock();
+            let fits = quota.allows(estimate.amount() + amount_needed);
             if fits {
-                known.under_way += more;
+                estimate.in_flight += amount_needed;
             }
             fits
         };
         let clock = &self.coordinator.site().clock;
-        let (arrived, asked) = (clock.monotonic(), book.known.lock().asked);
-        match asked {
-            None => self.recount(&holder, &book, (arrived, AGE_MAX)).await,
-            Some(asked) if arrived.since(asked) > AGE_MAX => {
-                let (catalog, holder, book) = (self.clone(), holder.clone(), Arc::clone(&book));
+        let (arrived, queried_at) = (clock.monotonic(), ledger.estimate.lock().queried_at);
+        match queried_at {
+            None => self.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await,
+            Some(queried_at) if arrived.since(queried_at) > COUNT_AGE_MAX => {
+                let (catalog, scope, ledger) = (self.clone(), scope.clone(), Arc::clone(&ledger));
                 let recount =
-                    async move { catalog.recount(&holder, &book, (arrived, AGE_MAX)).await };
+                    async move { catalog.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await };
                 self.coordinator.site().tasks.spawn("ask for counts", recount.boxed()).detach();
             }
             Some(_) => {}
         }
-        if let_in() {
-            return Ok(book);
+        if reserve_quota() {
+            return Ok(ledger);
         }
         // Recount before rejecting, because objects may have been deleted.
-        let asked = book.known.lock().asked.unwrap_or(arrived);
-        clock.sleep_until(asked + PAUSE).await;
-        self.recount(&holder, &book, (clock.monotonic(), Duration::ZERO)).await;
-        if let_in() {
-            return Ok(book);
+        let queried_at = ledger.estimate.lock().queried_at.unwrap_or(arrived);
+        clock.sleep_until(queried_at + RECOUNT_DELAY).await;
+        self.recount(&scope, &ledger, (clock.monotonic(), Duration::ZERO)).await;
+        if reserve_quota() {
+            return Ok(ledger);
         }
         probe::sometimes("a quota rejects a write");
-        REFUSED.inc();
+        REJECTED_WRITES.inc();
         Err(CatalogError::QuotaExceeded { name, quota })
     }
 
     /// Queries the usage, unless another query started at or after `since`. Replicas may return
     /// counts up to `age_max` old.
-    async fn recount(&self, holder: &Holder, book: &Book, (since, age_max): (Monotonic, Duration)) {
-        let _one_asks = book.asking.lock().await;
-        if book.known.lock().asked.is_some_and(|asked| asked >= since) {
+    async fn recount(
+        &self,
+        scope: &QuotaScope,
+        ledger: &QuotaLedger,
+        (since, age_max): (Monotonic, Duration),
+    ) {
+        let _query_guard = ledger.query_lock.lock().await;
+        if ledger.estimate.lock().queried_at.is_some_and(|queried_at| queried_at >= since) {
             return;
         }
-        let asked = self.coordinator.site().clock.monotonic();
-        let buckets = match holder {
-            Holder::Bucket(id) => self.directory.bucket_by_id(*id).into_iter().collect(),
-            Holder::Owner(owner) => {
+        let queried_at = self.coordinator.site().clock.monotonic();
+        let buckets = match scope {
+            QuotaScope::Bucket(id) => self.directory.bucket_by_id(*id).into_iter().collect(),
+            QuotaScope::Owner(owner) => {
                 let mut buckets = self.directory.buckets();
                 buckets.retain(|bucket| bucket.owner == *owner);
                 buckets
             }
         };
-        let told = self.ask_owners(&buckets, age_max).await;
-        let ages = told.iter().filter_map(|(_, counted)| Some(counted.as_ref()?.age_millis));
+        let responses = self.query_shard_usage(&buckets, age_max).await;
+        let ages = responses.iter().filter_map(|(_, counted)| Some(counted.as_ref()?.age_millis));
         let age = ages.max().unwrap_or_default();
-        let counted = Monotonic(asked.0.saturating_sub(Duration::from_millis(age)));
-        let amount = |counted: Option<Counted>| counted.map(|it| it.usage().charged());
-        let told = told.into_iter().map(|(shard, counted)| (shard, amount(counted))).collect();
-        let mut known = book.known.lock();
-        known.asked = Some(asked);
-        known.take(told, counted);
+        let counted = Monotonic(queried_at.0.saturating_sub(Duration::from_millis(age)));
+        let amount = |counted: Option<ShardUsage>| counted.map(|it| it.usage().charged());
+        let responses =
+            responses.into_iter().map(|(shard, counted)| (shard, amount(counted))).collect();
+        let mut estimate = ledger.estimate.lock();
+        estimate.queried_at = Some(queried_at);
+        estimate.apply_counts(responses, counted);
     }
 
     /// Queries the usage of each index shard of `buckets`. A shard's result is `None` if its
     /// replica did not respond.
-    async fn ask_owners(
+    async fn query_shard_usage(
         &self,
         buckets: &[Arc<BucketRecord>],
         age_max: Duration,
-    ) -> Vec<(Bytes, Option<Counted>)> {
+    ) -> Vec<(Bytes, Option<ShardUsage>)> {
         let mut by_node: BTreeMap<NodeId, Vec<Bytes>> = BTreeMap::new();
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         for bucket in buckets {
             for shard in shards(bucket) {
-                match self.first_living_owner(bucket, &shard) {
+                match self.first_live_replica(bucket, &shard) {
                     Ok(Some(node)) => by_node.entry(node).or_default().push(shard),
-                    _ => told.push((shard, None)),
+                    _ => responses.push((shard, None)),
                 }
             }
         }
-        let asked = by_node.into_iter().map(|(node, shards)| self.ask_one(node, shards, age_max));
-        told.extend(join_all(asked).await.into_iter().flatten());
-        told
+        let queries =
+            by_node.into_iter().map(|(node, shards)| self.query_node_usage(node, shards, age_max));
+        responses.extend(join_all(queries).await.into_iter().flatten());
+        responses
     }
 
-    async fn ask_one(
+    async fn query_node_usage(
         &self,
         node: NodeId,
         shards: Vec<Bytes>,
         age_max: Duration,
-    ) -> Vec<(Bytes, Option<Counted>)> {
+    ) -> Vec<(Bytes, Option<ShardUsage>)> {
         let counted = match node == self.coordinator.site().node {
-            true => self.counts.count_here(&self.coordinator, shards.clone(), age_max).await,
-            false => self.count_there(node, shards.clone(), age_max).await,
+            true => self.usage_cache.count_local(&self.coordinator, shards.clone(), age_max).await,
+            false => self.count_remote(node, shards.clone(), age_max).await,
         };
         let counted = counted.unwrap_or_else(|error| {
             tracing::debug!(%node, %error, "usage query to a node failed");
@@ -183,15 +195,15 @@ impl Catalog {
         shards.into_iter().zip(counted).collect()
     }
 
-    async fn count_there(
+    async fn count_remote(
         &self,
         node: NodeId,
         shards: Vec<Bytes>,
         age_max: Duration,
-    ) -> Result<Vec<Counted>, CatalogError> {
+    ) -> Result<Vec<ShardUsage>, CatalogError> {
         let age_max_millis = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
         let request = CatalogRequest::Count { shards, age_max_millis };
-        match ask(&self.coordinator, node, &request).await? {
+        match call_peer(&self.coordinator, node, &request).await? {
             CatalogReply::Counted { counted } => Ok(counted),
             CatalogReply::Failed { error } => Err(error.into()),
             other => {
@@ -202,14 +214,14 @@ impl Catalog {
 
     /// Returns the number and total size of a bucket's objects. Shards whose replica does not
     /// respond are omitted.
-    pub async fn amount_in(&self, bucket: &Arc<BucketRecord>) -> Amount {
+    pub async fn amount_in(&self, bucket: &Arc<BucketRecord>) -> StorageAmount {
         self.usage_of(bucket).await.objects
     }
 
     /// Returns the usage of a bucket's objects and open uploads. Shards whose replica does not
     /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
-        let told = self.ask_owners(std::slice::from_ref(bucket), Duration::ZERO).await;
-        told.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()
+        let responses = self.query_shard_usage(std::slice::from_ref(bucket), Duration::ZERO).await;
+        responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()
     }
 }

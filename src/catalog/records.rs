@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cipher::Salt;
-use crate::directory::OwnerId;
-use crate::directory::settings::{Acl, StorageClass, Tags};
 use crate::env::UnixMillis;
+use crate::registry::OwnerId;
+use crate::registry::settings::{Acl, StorageClass, Tags};
 use crate::replication::Version;
 use crate::types::{Key, UploadId};
 
-use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, apart};
+use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use super::encryption::Encryption;
 use super::locks::ObjectLock;
 use super::version_name::VersionId;
@@ -97,9 +97,9 @@ impl NewObject {
 
     /// Converts to the form stored in an upload, which releases with only the original checksum
     /// algorithms can decode.
-    pub(super) fn kept(self) -> Self {
+    pub(super) fn into_stored(self) -> Self {
         match self.checksum {
-            Some((algorithm, _)) if !algorithm.is_of_the_first() => {
+            Some((algorithm, _)) if !algorithm.is_original() => {
                 Self { checksum: None, later_checksum: self.checksum, ..self }
             }
             _ => self,
@@ -115,7 +115,7 @@ impl NewObject {
 
 /// A part of a completed multipart object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartFacts {
+pub struct PartMetadata {
     /// The part number, from 1 to 10,000.
     #[serde(rename = "n")]
     pub number: u16,
@@ -128,9 +128,9 @@ pub struct PartFacts {
     later_checksums: Vec<Checksum>,
 }
 
-impl PartFacts {
+impl PartMetadata {
     pub(super) fn new(number: u16, size: u64, checksums: Vec<Checksum>) -> Self {
-        let (checksums, later_checksums) = apart(checksums);
+        let (checksums, later_checksums) = split_by_compatibility(checksums);
         Self { number, size, checksums, later_checksums }
     }
 
@@ -142,7 +142,7 @@ impl PartFacts {
 
 /// The metadata of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectHead {
+pub struct ObjectRecord {
     /// The object key.
     pub key: Key,
     /// The version ID, if the bucket is versioned.
@@ -158,7 +158,7 @@ pub struct ObjectHead {
     /// The checksums of the object.
     pub checksums: Vec<Checksum>,
     /// The parts of a multipart object. The list is empty for a single PUT.
-    pub parts: Vec<PartFacts>,
+    pub parts: Vec<PartMetadata>,
     /// The object lock settings.
     pub lock: ObjectLock,
     /// The owner, tags and access control list.
@@ -169,9 +169,9 @@ pub struct ObjectHead {
     pub encryption: Option<Box<Encryption>>,
 }
 
-impl ObjectHead {
+impl ObjectRecord {
     /// Returns placeholder metadata for a deleted object.
-    pub(super) fn nothing(key: &Key, deleted: &Version) -> Self {
+    pub(super) fn of_deleted(key: &Key, deleted: &Version) -> Self {
         Self {
             key: key.clone(),
             version: None,

@@ -9,9 +9,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::blob::Blobs;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
-use crate::directory::{BucketRecord, Directory};
 use crate::env::{Monotonic, deadline_in, probe};
 use crate::membership::Liveness;
+use crate::registry::{BucketRecord, Registry};
 use crate::replication::{
     ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record, ReplicaPlan,
     ReplicationError, RowKey, RowLocks, RowToChange, ServiceLevel, TableId, WriteReceipt,
@@ -19,17 +19,17 @@ use crate::replication::{
 use crate::ring::Partition;
 use crate::types::{ByteCount, NodeId, with_names};
 
-use super::backlog::Backlog;
-use super::classes::Classes;
-use super::counting::Counts;
+use super::classes::StorageClasses;
 use super::error::CatalogError;
 use super::key_generation::KeyFences;
+use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
-use super::outer_keys::{KmsClient, OuterKeeper, OuterKeys};
-use super::quota_ledger::Quotas;
+use super::quota_ledger::QuotaLedgers;
+use super::reencode_backlog::ReencodeBacklog;
+use super::usage::UsageCache;
 
 /// The longest random backoff, in milliseconds, before an operation that lost a race is retried.
-const PAUSE_MILLIS_MAX: u64 = 40;
+const BACKOFF_MILLIS_MAX: u64 = 40;
 
 /// The size thresholds for body placement, and the limit on concurrent bodies.
 #[derive(Clone, Copy, Debug)]
@@ -76,28 +76,28 @@ impl BodyLimiter {
 #[derive(Clone)]
 pub struct Catalog {
     pub(super) coordinator: Coordinator,
-    pub(super) directory: Directory,
+    pub(super) directory: Registry,
     pub(super) blobs: Blobs,
     pub(super) limits: CatalogLimits,
     pub(super) bodies: Arc<BodyLimiter>,
     pub(super) lost_writes: Arc<LostWrites>,
-    pub(super) turns: Arc<RowLocks>,
-    pub(super) classes: Arc<Classes>,
-    pub(super) backlog: Arc<Backlog>,
-    pub(super) counts: Arc<Counts>,
-    pub(super) quotas: Arc<Quotas>,
-    pub(super) outer_keys: Arc<OuterKeys>,
+    pub(super) key_locks: Arc<RowLocks>,
+    pub(super) classes: Arc<StorageClasses>,
+    pub(super) backlog: Arc<ReencodeBacklog>,
+    pub(super) usage_cache: Arc<UsageCache>,
+    pub(super) quotas: Arc<QuotaLedgers>,
+    pub(super) kms_keys: Arc<KmsKeyCache>,
     pub(super) key_fences: Arc<KeyFences>,
 }
 
 /// The replication factor and the consistency level of a row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Copies {
+pub(super) struct ReplicationParams {
     pub(super) n: usize,
     pub(super) level: Level,
 }
 
-impl Copies {
+impl ReplicationParams {
     /// Returns the settings of a bucket.
     pub(super) fn of(bucket: &BucketRecord) -> Self {
         Self { n: usize::from(bucket.n), level: bucket.level }
@@ -106,7 +106,7 @@ impl Copies {
 
 /// The result of reading a row.
 #[derive(Debug)]
-pub(super) struct ReadRow<R> {
+pub(super) struct RowRead<R> {
     /// The record, which may be a tombstone.
     pub(super) row: Option<R>,
     /// The inline data, if it was requested.
@@ -125,13 +125,13 @@ pub(super) struct ReadRow<R> {
 pub(super) async fn read_row<R: Record>(
     coordinator: &Coordinator,
     row: &RowKey,
-    copies: Copies,
+    replication: ReplicationParams,
     want: ReadDetail,
-) -> Result<ReadRow<R>, CatalogError> {
-    let receipt = coordinator.read(row, copies.n, copies.level, want).await?;
+) -> Result<RowRead<R>, CatalogError> {
+    let receipt = coordinator.read(row, replication.n, replication.level, want).await?;
     let row = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
     let (inline, held_by, served) = (receipt.inline, receipt.held_by, receipt.served);
-    Ok(ReadRow { row, inline, held_by, served })
+    Ok(RowRead { row, inline, held_by, served })
 }
 
 impl Catalog {
@@ -139,13 +139,13 @@ impl Catalog {
     pub(super) fn read<'a, R: Record>(
         &'a self,
         row: &'a RowKey,
-        copies: Copies,
+        replication: ReplicationParams,
         want: ReadDetail,
-    ) -> impl Future<Output = Result<ReadRow<R>, CatalogError>> + 'a {
-        read_row(&self.coordinator, row, copies, want)
+    ) -> impl Future<Output = Result<RowRead<R>, CatalogError>> + 'a {
+        read_row(&self.coordinator, row, replication, want)
     }
 
-    /// Writes the record that `make` builds for the bucket, together with its inline data. Replicas
+    /// Writes the record that `build` builds for the bucket, together with its inline data. Replicas
     /// reject a write that uses an outdated bucket record; the write is then retried once with the
     /// current one.
     ///
@@ -157,19 +157,19 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
-        make: impl Fn(&BucketRecord) -> R + Send + Sync,
+        build: impl Fn(&BucketRecord) -> R + Send + Sync,
         inline: &Bytes,
-        begun: HybridTime,
+        started_at: HybridTime,
     ) -> Result<WriteReceipt, CatalogError> {
         let write = |bucket: &BucketRecord| {
-            let record = encode_format(&make(bucket))?.into();
+            let record = encode_format(&build(bucket))?.into();
             let (n, level, inline) = (usize::from(bucket.n), bucket.level, inline.clone());
-            Ok::<_, CatalogError>(NewWrite { record, inline, n, level, begun })
+            Ok::<_, CatalogError>(NewWrite { record, inline, n, level, begun: started_at })
         };
         match self.coordinator.write(row, write(bucket)?).await {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
-                let fresh = self.directory.refreshed(bucket).await?;
+                let fresh = self.directory.refresh_bucket(bucket).await?;
                 if row.table == TableId::Objects && fresh.versioning != bucket.versioning {
                     return Err(CatalogError::BucketChanging);
                 }
@@ -179,31 +179,31 @@ impl Catalog {
         }
     }
 
-    /// Replaces a row with the result of `make` in a Paxos round. See [`Coordinator::change_row`].
+    /// Replaces a row with the result of `build` in a Paxos round. See [`Coordinator::change_row`].
     ///
     /// # Errors
-    /// Returns the error that `make` produced for the row's current value, or an error if too few
+    /// Returns the error that `build` produced for the row's current value, or an error if too few
     /// replicas respond.
-    pub(super) async fn decide<R: Record>(
+    pub(super) async fn update_row<R: Record>(
         &self,
         subject: RowToChange<'_, R>,
-        make: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, CatalogError> + Send + Sync + 'static,
+        build: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, CatalogError> + Send + Sync + 'static,
     ) -> Result<WriteReceipt, CatalogError> {
-        match self.coordinator.change_row(subject, make).await? {
+        match self.coordinator.change_row(subject, build).await? {
             ChangeOutcome::Written { record, served } => Ok(WriteReceipt { record, served }),
             ChangeOutcome::Refused { why, .. } => Err(why),
         }
     }
 
     /// Returns the deadline for retrying an operation that loses races.
-    pub(super) fn patience_ends(&self) -> Monotonic {
+    pub(super) fn retry_deadline(&self) -> Monotonic {
         deadline_in(&*self.coordinator.site().clock, self.coordinator.patience().answer)
     }
 
     /// Sleeps for a short random time, so that competing requests can finish.
-    pub(super) async fn pause_after_overtaking(&self) {
+    pub(super) async fn back_off(&self) {
         let site = self.coordinator.site();
-        let pause = Duration::from_millis(1 + site.entropy.below(PAUSE_MILLIS_MAX));
+        let pause = Duration::from_millis(1 + site.entropy.below(BACKOFF_MILLIS_MAX));
         site.clock.sleep(pause).await;
     }
 
@@ -216,13 +216,13 @@ impl Catalog {
     /// Returns the local purge watermark of a partition, or zero if it is unknown. Writes that
     /// started at or before the watermark are rejected, and those accepted earlier have reached all
     /// replicas.
-    pub(super) fn own_floor(&self, partition: Partition) -> HybridTime {
+    pub(super) fn local_purge_watermark(&self, partition: Partition) -> HybridTime {
         self.coordinator.replica().standings().of(partition).ground.purged
     }
 
     /// Returns a client for the keys that the external KMS protects.
     pub(super) fn kms(&self) -> KmsClient<'_> {
-        KmsClient { coordinator: &self.coordinator, outer_keys: &self.outer_keys }
+        KmsClient { coordinator: &self.coordinator, kms_keys: &self.kms_keys }
     }
 
     /// Replaces the node IDs in a message with node names. This method remains only for
@@ -235,13 +235,13 @@ impl Catalog {
 
     /// Sets the external KMS, which is used for key names that the cluster does not have. Only the
     /// first call has an effect.
-    pub fn rely_on_keeper(&self, keeper: Arc<dyn OuterKeeper>) {
-        self.outer_keys.rely_on(keeper);
+    pub fn rely_on_keeper(&self, kms: Arc<dyn KeyManagementService>) {
+        self.kms_keys.set_kms(kms);
     }
 
     /// Returns the registry of buckets and credentials.
     #[must_use]
-    pub const fn directory(&self) -> &Directory {
+    pub const fn directory(&self) -> &Registry {
         &self.directory
     }
 
@@ -259,7 +259,7 @@ impl Catalog {
 
     /// Returns the first live replica of an index shard, which is responsible for the shard.
     /// Returns `None` if all its replicas appear to be down.
-    pub(in crate::catalog) fn first_living_owner(
+    pub(in crate::catalog) fn first_live_replica(
         &self,
         bucket: &BucketRecord,
         shard: &Bytes,

@@ -6,32 +6,32 @@ use std::time::Duration;
 
 use crate::blob::{Blobs, ExtentRow};
 use crate::codec::{decode_message, encode_message};
-use crate::directory::Directory;
 use crate::env::Worker;
 use crate::net::{HandlerError, Message};
+use crate::registry::Registry;
 use crate::replication::{Coordinator, Tables};
 
-use super::classes::Classes;
-use super::companion::HeadCompanion;
+use super::classes::StorageClasses;
+use super::gc::GcSettings;
 use super::key_messages::KeyRequest;
-use super::reclaim::CollectionSettings;
-use super::remote::{CatalogReply, CatalogRequest};
+use super::messages::{CatalogReply, CatalogRequest};
 use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{BodyLimiter, Catalog, CatalogLimits};
 use super::values::{KvRow, RegisterRow};
+use super::write_hook::CatalogWriteHook;
 
 /// The dependencies of a [`Catalog`].
 pub struct CatalogParts {
     /// The coordinator of replicated rows.
     pub coordinator: Coordinator,
     /// The registry of buckets and credentials.
-    pub directory: Directory,
+    pub directory: Registry,
     /// The extent store.
     pub blobs: Blobs,
     /// The write hook that is installed on the local replica.
-    pub heads: Arc<HeadCompanion>,
+    pub heads: Arc<CatalogWriteHook>,
     /// The storage class settings.
-    pub classes: Classes,
+    pub classes: StorageClasses,
     /// The size thresholds and concurrency limits.
     pub limits: CatalogLimits,
 }
@@ -40,7 +40,7 @@ impl Catalog {
     /// Returns the replicated tables of the catalog, the extent store and the registry.
     #[must_use]
     pub fn tables() -> Tables {
-        Directory::tables()
+        Registry::tables()
             .with::<ObjectRow>()
             .with::<UploadRow>()
             .with::<KvRow>()
@@ -61,12 +61,12 @@ impl Catalog {
             limits,
             bodies: Arc::new(BodyLimiter::new(limits.bodies_max)),
             lost_writes: Arc::clone(&heads.lost_writes),
-            turns: Arc::default(),
+            key_locks: Arc::default(),
             classes: Arc::new(classes),
             backlog: Arc::clone(&heads.backlog),
-            counts: Arc::default(),
+            usage_cache: Arc::default(),
             quotas: Arc::default(),
-            outer_keys: Arc::default(),
+            kms_keys: Arc::default(),
             key_fences: Arc::clone(&heads.key_fences),
         }
     }
@@ -74,13 +74,13 @@ impl Catalog {
     /// Returns the background workers for lost writes, garbage collection, orphans and lifecycle
     /// rules.
     #[must_use]
-    pub fn workers(&self, settings: CollectionSettings) -> [Worker; 4] {
+    pub fn workers(&self, settings: GcSettings) -> [Worker; 4] {
         let gc = self.garbage_collector();
         [
-            self.loss_teller(),
-            gc.collector(settings),
-            gc.orphanage(settings.read_grace),
-            gc.lifecycle(settings.lifecycle_day),
+            self.lost_write_worker(),
+            gc.collector_worker(settings),
+            gc.orphan_worker(settings.read_grace),
+            gc.lifecycle_worker(settings.lifecycle_day),
         ]
     }
 
@@ -90,35 +90,36 @@ impl Catalog {
     /// Returns a [`HandlerError`] if the request cannot be decoded or the response cannot be
     /// encoded.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
-        if let Ok(about_keys) = decode_message::<KeyRequest>(&request.body) {
-            let reply = encode_message(&self.key_rotation().serve_key_request(about_keys).await);
+        if let Ok(key_request) = decode_message::<KeyRequest>(&request.body) {
+            let reply = encode_message(&self.key_rotation().serve_key_request(key_request).await);
             return reply
                 .map(Message::from)
                 .map_err(|error| HandlerError::Failed(error.to_string()));
         }
-        let Ok(about_objects) = decode_message::<CatalogRequest>(&request.body) else {
+        let Ok(catalog_request) = decode_message::<CatalogRequest>(&request.body) else {
             return self.directory.serve(request).await;
         };
-        let answer = match about_objects {
+        let response = match catalog_request {
             CatalogRequest::PurgeFloor { partition } => {
-                Ok(CatalogReply::PurgeFloor { floor: self.own_floor(partition.into()) })
+                Ok(CatalogReply::PurgeFloor { floor: self.local_purge_watermark(partition.into()) })
             }
             CatalogRequest::Count { shards, age_max_millis } => {
                 let age_max = Duration::from_millis(age_max_millis);
-                let counted = self.counts.count_here(&self.coordinator, shards, age_max).await;
+                let counted =
+                    self.usage_cache.count_local(&self.coordinator, shards, age_max).await;
                 counted.map(|counted| CatalogReply::Counted { counted })
             }
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
             }
             CatalogRequest::Lost { routing, sort } => {
-                self.lost_here(routing, sort).map(|lost| CatalogReply::Lost { lost })
+                self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }
             CatalogRequest::TakeLost { key, lost } => {
-                self.lost_writes.take_told(key, lost).await.map(|()| CatalogReply::Done)
+                self.lost_writes.accept_report(key, lost).await.map(|()| CatalogReply::Done)
             }
         };
-        encode_message(&answer.unwrap_or_else(CatalogReply::failed))
+        encode_message(&response.unwrap_or_else(CatalogReply::failed))
             .map(Message::from)
             .map_err(|error| HandlerError::Failed(error.to_string()))
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::blob::ObjectName;
-use crate::catalog::keys::{push_escaped, unescaped};
+use crate::catalog::row_keys::{push_escaped, unescaped};
 use crate::replication::{RowKey, TableId};
 
 /// The unique internal name of a version. A greater name denotes a newer version.
@@ -108,7 +108,7 @@ pub(in crate::catalog) fn version_row_of(object: &ObjectName, name: VersionName)
 }
 
 /// Extracts the object key and the version name from a sort key.
-pub(in crate::catalog) fn version_of(sort: &[u8]) -> Option<(Bytes, VersionName)> {
+pub(in crate::catalog) fn parse_version_key(sort: &[u8]) -> Option<(Bytes, VersionName)> {
     let (rest, name) = sort.split_last_chunk::<16>()?;
     let escaped = rest.strip_suffix(&[0, 1])?;
     Some((unescaped(escaped).into(), VersionName::from_bytes(*name)))
@@ -116,7 +116,7 @@ pub(in crate::catalog) fn version_of(sort: &[u8]) -> Option<(Bytes, VersionName)
 
 #[cfg(test)]
 mod tests {
-    use super::{VersionId, VersionName, version_of, version_row_of, versions_of_key};
+    use super::{VersionId, VersionName, parse_version_key, version_row_of, versions_of_key};
     use crate::blob::ObjectName;
     use proptest::prelude::*;
 
@@ -140,18 +140,18 @@ mod tests {
 
             prop_assert_eq!(left.cmp(&right), (&a, name(other)).cmp(&(&b, name(one))));
             prop_assert_eq!(left.starts_with(&versions_of_key(&b)), a == b);
-            prop_assert_eq!(version_of(&left), Some((a.into(), name(one))));
+            prop_assert_eq!(parse_version_key(&left), Some((a.into(), name(one))));
         }
 
         #[test]
-        fn clients_bring_back_the_ids_that_they_were_given(order: u64, salt: u64) {
+        fn version_id_round_trips(order: u64, salt: u64) {
             let id = VersionId::Named(VersionName { order, salt });
 
             prop_assert_eq!(id.to_string().parse::<VersionId>(), Ok(id));
         }
 
         #[test]
-        fn what_no_version_is_called_is_refused(text in "[0-9a-fA-F+-]{30,34}|.{0,8}") {
+        fn only_canonical_version_ids_parse(text in "[0-9a-fA-F+-]{30,34}|.{0,8}") {
             if let Ok(id) = text.parse::<VersionId>() {
                 prop_assert_eq!(id.to_string(), text);
             }

@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use crate::admin::{BucketInfo, CreateBucketRequest, NOBODY, SetBucketRequest};
 use crate::client::encode_component;
-use crate::directory::settings::{Amount, KvMode, StorageClass};
+use crate::registry::settings::{KvMode, StorageAmount, StorageClass};
 use crate::replication::Level;
 use crate::types::{ByteCount, counted};
 
@@ -204,7 +204,7 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
         ("ID", bucket.id.to_string()),
     ];
     let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
-    let holds = bucket.holds.map_or_else(String::new, |Amount { bytes, objects }| {
+    let holds = bucket.holds.map_or_else(String::new, |StorageAmount { bytes, objects }| {
         format!("  {:<13} {} in {}\n", "Usage", ByteCount(bytes), counted(objects, "object"))
     });
     let uploads =

@@ -11,7 +11,7 @@ use crate::admin::{
     KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 use crate::catalog::{Dependents, KeyGeneration, KeySource};
-use crate::directory::KeyName;
+use crate::registry::KeyName;
 use crate::types::counted;
 
 use super::Output;

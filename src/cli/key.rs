@@ -7,7 +7,7 @@ use crate::admin::{
     BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyInfo, SetKeyRequest,
 };
 use crate::client::encode_component;
-use crate::directory::settings::{Right, Rights};
+use crate::registry::settings::{Right, Rights};
 
 use super::Output;
 use super::bucket::Limits;

@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Subcommand;
 
 use crate::admin::{CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport};
-use crate::directory::{SealedRows, SecretState};
+use crate::registry::{EncryptedRowSet, SecretState};
 
 use super::Output;
 use super::client::AdminClient;
@@ -129,7 +129,7 @@ fn cells(state: &SecretState) -> [String; 5] {
 
 /// Returns one line with the IDs that any node reports in `rows`, or an empty string if there are
 /// none.
-fn list(title: &str, report: &SecretReport, rows: fn(&SecretState) -> &SealedRows) -> String {
+fn list(title: &str, report: &SecretReport, rows: fn(&SecretState) -> &EncryptedRowSet) -> String {
     let sets = || report.nodes.iter().filter_map(|node| node.state.as_ref()).map(rows);
     let ids: BTreeSet<&str> = sets().flat_map(|rows| &rows.ids).map(String::as_str).collect();
     let more = if sets().any(|rows| rows.count > rows.ids.len() as u64) { " and more" } else { "" };

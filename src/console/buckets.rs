@@ -10,8 +10,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use serde::Serialize;
 
-use crate::directory::settings::{Amount, OpenUploads, Quota, Right, Rights, StorageClass};
-use crate::directory::{BucketRecord, Credential, Directory, Versioning};
+use crate::registry::settings::{OpenUploads, Quota, Right, Rights, StorageAmount, StorageClass};
+use crate::registry::{BucketRecord, Credential, Registry, Versioning};
 use crate::replication::Level;
 
 use super::front::Shared;
@@ -34,7 +34,7 @@ pub(super) struct SeenBucket {
     is_public: bool,
     quota: Quota,
     /// Current usage. It is returned for a single bucket but not in listings.
-    holds: Option<Amount>,
+    holds: Option<StorageAmount>,
     /// Present whenever `holds` is.
     open_uploads: Option<OpenUploads>,
     /// Name of the credential that signs the session's requests, or `None` if no credential has
@@ -52,7 +52,7 @@ fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
 /// Returns the credential that an operator's requests use for `bucket`: the bucket owner's, or
 /// otherwise the one with the most permissions. This does not escalate privileges, because an
 /// operator can create a credential with full access.
-fn deputy(directory: &Directory, bucket: &BucketRecord) -> Option<Arc<Credential>> {
+fn deputy(directory: &Registry, bucket: &BucketRecord) -> Option<Arc<Credential>> {
     directory.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();
         let credentials = grantees.filter_map(|(owner, _)| directory.credential_of(owner));

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 
 use crate::auth::{Credentials, Signer, percent};
-use crate::directory::Credential;
+use crate::registry::Credential;
 
 use super::front::Shared;
 use super::refusal::Refusal;

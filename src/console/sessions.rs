@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
-use crate::directory::Credential;
 use crate::env::{Entropy, Monotonic};
+use crate::registry::Credential;
 
 /// Time without requests after which a session expires.
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
@@ -105,8 +105,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{AGE_MAX, Holder, IDLE_MAX, OF_ONE_MAX, SESSIONS_MAX, Sessions};
-    use crate::directory::{Credential, OwnerId};
     use crate::env::{Monotonic, OsEntropy, UnixMillis};
+    use crate::registry::{Credential, OwnerId};
 
     const START: Monotonic = Monotonic(Duration::ZERO);
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::catalog::CatalogError;
-use crate::directory::OwnerId;
 use crate::http::admission::{Permit, PermitPool};
+use crate::registry::OwnerId;
 
 /// Limits on the number of values that clients upload concurrently.
 pub(super) struct Admission {
@@ -38,7 +38,7 @@ impl Admission {
 #[cfg(test)]
 mod tests {
     use super::Admission;
-    use crate::directory::OwnerId;
+    use crate::registry::OwnerId;
 
     #[test]
     fn slots_are_reserved_for_other_callers_and_for_objects() {

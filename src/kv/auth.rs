@@ -7,8 +7,8 @@ use http::header;
 use ring::digest::{Digest, SHA256, digest};
 
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts};
-use crate::directory::{Credential, Directory};
 use crate::http::Caller;
+use crate::registry::{Credential, Registry};
 
 use super::error::{Kind, KvError};
 
@@ -17,7 +17,7 @@ use super::error::{Kind, KvError};
 /// # Errors
 /// Returns a 401 error if the request has no credentials, and a 403 error if they are invalid.
 pub(super) fn authenticate(
-    (directory, signatures): (&Directory, &Authenticator),
+    (directory, signatures): (&Registry, &Authenticator),
     head: &RequestParts,
     now: i64,
     caller: Option<Caller>,
@@ -81,9 +81,9 @@ fn alike(one: &Digest, other: &Digest) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{bearer, borne};
-    use crate::directory::{Credential, OwnerId};
     use crate::env::UnixMillis;
     use crate::http::Caller;
+    use crate::registry::{Credential, OwnerId};
     use std::sync::Arc;
 
     fn find(id: &str) -> Option<Arc<Credential>> {

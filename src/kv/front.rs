@@ -13,10 +13,10 @@ use tracing::Instrument as _;
 
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
 use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
-use crate::directory::settings::Right;
-use crate::directory::{BucketRecord, Credential, Directory};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
 use crate::http::Caller;
+use crate::registry::settings::Right;
+use crate::registry::{BucketRecord, Credential, Registry};
 use crate::replication::Outcome;
 
 use super::admission::Admission;
@@ -235,7 +235,7 @@ impl KvFront {
 /// Returns the bucket if the caller owns it or was granted `right` by the operator. Bucket policies
 /// and ACLs apply only to S3 objects and grant no access to this API.
 fn allowed(
-    directory: &Directory,
+    directory: &Registry,
     caller: &Credential,
     name: &str,
     right: Right,

@@ -4,8 +4,8 @@
 use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::CausalContext;
-use crate::directory::settings::KvMode;
-use crate::directory::{BucketName, BucketRecord};
+use crate::registry::settings::KvMode;
+use crate::registry::{BucketName, BucketRecord};
 use crate::replication::Level;
 use crate::types::Key;
 
@@ -224,10 +224,10 @@ mod tests {
     use crate::auth::{RequestParts, bucket_of_host};
     use crate::catalog::{KvBase, kv_context_scope};
     use crate::causality::{CausalContext, HybridTime};
-    use crate::directory::BucketRecord;
-    use crate::directory::settings::{BucketSettings, KvMode};
     use crate::kv::error::Kind;
     use crate::kv::route::Operation;
+    use crate::registry::BucketRecord;
+    use crate::registry::settings::{BucketSettings, KvMode};
     use crate::replication::Level;
 
     fn head(uri: &str, headers: &[(&str, &str)]) -> RequestParts {

@@ -3,7 +3,7 @@
 
 use http::Method;
 
-use crate::directory::settings::Right;
+use crate::registry::settings::Right;
 
 use super::error::{Kind, KvError};
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::auth::RequestParts;
 use crate::catalog::{Catalog, KvEntry, KvPage, KvRead, KvScan, kv_after_prefix, kv_context_scope};
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::Level;
 use crate::types::{KEY_BYTES_MAX, Key};
 

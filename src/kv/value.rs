@@ -6,10 +6,10 @@ use ring::digest::{Context, SHA256};
 use serde::Serialize;
 
 use crate::catalog::{
-    Catalog, KvBase, KvRead, KvValueRead, KvWritten, PartialRead, kv_context_scope,
+    Catalog, KvBase, KvRead, KvValueRead, KvWriteReceipt, PartialRead, kv_context_scope,
 };
 use crate::causality::CausalContext;
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::Level;
 use crate::types::Key;
 
@@ -207,7 +207,7 @@ pub(super) async fn delete(target: &Target<'_>, base: KvBase) -> Result<Reply, K
     Ok(done(target, &written))
 }
 
-fn done(target: &Target<'_>, written: &KvWritten) -> Reply {
+fn done(target: &Target<'_>, written: &KvWriteReceipt) -> Reply {
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
     let context = target.text(written.context.as_ref());
     with_context(&mut reply, written.siblings, context.as_deref());

@@ -22,8 +22,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use crate::directory::{CreateBucket, DirectoryError, OwnerId, RootChange};
 use crate::membership::{Liveness, PeerState, facts};
+use crate::registry::{CreateBucket, OwnerId, RegistryError, RootChange};
 use crate::ring::LayoutVersion;
 
 use super::admin::control::Control;
@@ -234,7 +234,7 @@ impl Control {
     }
 
     /// Creates the root credential and any initial bucket that does not exist yet.
-    async fn make(&self, wanted: &Beginning) -> Result<(), DirectoryError> {
+    async fn make(&self, wanted: &Beginning) -> Result<(), RegistryError> {
         let Some(root) = &wanted.root else { return Ok(()) };
         let owner = self.make_root(root).await?;
         let directory = &self.node.directory;
@@ -246,7 +246,7 @@ impl Control {
             match directory.create_bucket(wanted).await {
                 Ok(_) => tracing::info!(bucket = %name, "created an initial bucket"),
                 // Another node created the bucket first.
-                Err(DirectoryError::BucketOwned | DirectoryError::BucketTaken) => {}
+                Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -254,7 +254,7 @@ impl Control {
     }
 
     /// Creates or updates the root credential, and returns its owner id.
-    async fn make_root(&self, root: &RootCredential) -> Result<OwnerId, DirectoryError> {
+    async fn make_root(&self, root: &RootCredential) -> Result<OwnerId, RegistryError> {
         let (directory, id) = (&self.node.directory, root.access_key_id.as_str());
         match directory.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
@@ -272,7 +272,7 @@ impl Control {
                 tracing::warn!(access_key_id = former, "deleted a former root credential");
             }
         }
-        let known = directory.credential(id).ok_or(DirectoryError::NoSuchCredential)?;
+        let known = directory.credential(id).ok_or(RegistryError::NoSuchCredential)?;
         Ok(known.owner.clone())
     }
 }

@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use crate::blob::{BLOB_SERVICE, Blobs};
 use crate::catalog::Catalog;
-use crate::directory::DIRECTORY_SERVICE;
 use crate::membership::{MEMBERSHIP_SERVICE, Membership};
 use crate::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
     inline_response,
 };
 use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
+use crate::registry::REGISTRY_SERVICE;
 use crate::replication::{
     COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair,
 };
@@ -46,7 +46,7 @@ impl Handler for Switchboard {
             REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
-            DIRECTORY_SERVICE => self.catalog.serve(request).await,
+            REGISTRY_SERVICE => self.catalog.serve(request).await,
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),

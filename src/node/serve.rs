@@ -16,8 +16,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::admin::routes;
-use crate::blob::UpkeepSettings;
-use crate::catalog::{CatalogLimits, CollectionSettings};
+use crate::blob::BlobRepairSettings;
+use crate::catalog::{CatalogLimits, GcSettings};
 use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
@@ -352,15 +352,15 @@ fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
         auth_stale_max: config.cluster.auth_stale_max,
         patience: Timeouts { answer: config.limits.request_deadline / 3, ..Timeouts::default() },
         segment_size: config.store.segment_size,
-        upkeep: UpkeepSettings {
+        upkeep: BlobRepairSettings {
             scrub_interval: config.store.scrub_interval,
             fetch_rate: config.repair.fetch_rate,
         },
-        collection: CollectionSettings {
+        collection: GcSettings {
             read_grace: config.store.read_grace,
             read_grace_min: config.limits.request_deadline * 2,
             lifecycle_day: config.s3.lifecycle_day,
-            ..CollectionSettings::default()
+            ..GcSettings::default()
         },
         classes: config.classes.0.clone(),
         hints: HintLimits { bytes_max: config.hints.bytes_max, age_max: config.hints.age_max },

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::blob::{Blobs, ExtentCompanion, SmallBodies, UpkeepSettings};
+use crate::blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
 use crate::catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, ClassSettings, Classes,
-    CollectionSettings, HeadCompanion,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
+    GcSettings, StorageClasses,
 };
 use crate::causality::HybridTime;
-use crate::directory::{Directory, LocalCopy, SecretBox};
 use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
 use crate::http::Tls;
 use crate::membership::{
@@ -21,6 +20,7 @@ use crate::membership::{
 };
 use crate::net::{LargeCallServer, Transport};
 use crate::object_health::ObjectMonitor;
+use crate::registry::{Registry, RegistryCache, SecretBox};
 use crate::replication::{
     Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
     LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
@@ -72,9 +72,9 @@ pub struct NodeSettings {
     /// Settings of anti-entropy repair.
     pub repair: RepairSettings,
     /// The scrub interval and the rate limit for fetching missing data.
-    pub upkeep: UpkeepSettings,
+    pub upkeep: BlobRepairSettings,
     /// Settings of garbage collection for unreferenced object data.
-    pub collection: CollectionSettings,
+    pub collection: GcSettings,
     /// The storage class settings from the configuration.
     pub classes: ClassSettings,
 }
@@ -84,7 +84,7 @@ impl NodeSettings {
         &self,
         coordinator: &Coordinator,
         disks: Disks,
-        extents: Arc<ExtentCompanion>,
+        extents: Arc<ExtentWriteHook>,
     ) -> Blobs {
         Blobs::new(coordinator.clone(), disks, extents, self.upkeep, self.read_ahead)
     }
@@ -184,7 +184,7 @@ pub struct Node {
     /// Membership and the layout.
     pub membership: Arc<Membership>,
     /// The registry of buckets and credentials.
-    pub directory: Directory,
+    pub directory: Registry,
     /// The catalog of objects and key-value entries.
     pub catalog: Catalog,
     /// The store for extents.
@@ -240,13 +240,13 @@ impl Node {
         let blobs = settings.blobs(&coordinator, copies.segments, copies.extents);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));
         let stale_max = settings.auth_stale_max;
-        let directory = Directory::new(coordinator.clone(), copies.directory, contents, stale_max)?;
+        let directory = Registry::new(coordinator.clone(), copies.directory, contents, stale_max)?;
         let catalog = Catalog::new(CatalogParts {
             coordinator: coordinator.clone(),
             directory: directory.clone(),
             blobs: blobs.clone(),
             heads: copies.heads,
-            classes: Classes::new(Arc::clone(&gossip)),
+            classes: StorageClasses::new(Arc::clone(&gossip)),
             limits: settings.limits,
         });
         let hints = Hints::new(coordinator.clone(), Arc::new(blobs.clone()));
@@ -383,9 +383,9 @@ impl Node {
 struct OwnCopies {
     replica: Arc<Replica>,
     segments: Disks,
-    directory: Arc<LocalCopy>,
-    heads: Arc<HeadCompanion>,
-    extents: Arc<ExtentCompanion>,
+    directory: Arc<RegistryCache>,
+    heads: Arc<CatalogWriteHook>,
+    extents: Arc<ExtentWriteHook>,
     kept: Arc<HintLedger>,
 }
 
@@ -400,9 +400,9 @@ impl OwnCopies {
         if let Some(previous) = &foundation.previous_secret {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
         }
-        let directory = LocalCopy::open(&rows, secrets)?;
-        let heads = HeadCompanion::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
-        let extents = ExtentCompanion::open(segments.clone(), rows.clone())?;
+        let directory = RegistryCache::open(&rows, secrets)?;
+        let heads = CatalogWriteHook::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
+        let extents = ExtentWriteHook::open(segments.clone(), rows.clone())?;
         let kept = HintLedger::new(Arc::clone(site), settings.hints);
         let mut companions = heads.by_table();
         companions.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
@@ -413,7 +413,7 @@ impl OwnCopies {
             guards: vec![
                 Arc::clone(&directory) as Arc<dyn Guard>,
                 Arc::clone(&standings) as Arc<dyn Guard>,
-                SmallBodies::beside(&segments),
+                InlineSpaceGuard::beside(&segments),
                 // This guard must be last, because it counts the writes that the other guards
                 // accepted.
                 Arc::clone(&kept) as Arc<dyn Guard>,
@@ -431,7 +431,7 @@ impl OwnCopies {
 /// The range always includes the default factor, which a new bucket may use. While the registry is
 /// not ready, an unknown bucket could have any factor, so the minimum is 1. The maximum includes
 /// deleted buckets, because their tombstones are still stored on all of their replicas.
-fn copies_in_use(directory: Directory) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
+fn copies_in_use(directory: Registry) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
     Box::new(move || {
         let living = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
         let unheard = directory.unready().map(|_| 1);

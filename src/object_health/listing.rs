@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::blob::Availability;
 use crate::catalog::{InspectError, ObjectAtRisk, ShardCursor};
-use crate::directory::{BucketRecord, ShardId};
 use crate::env::deadline_in;
+use crate::registry::{BucketRecord, ShardId};
 
 use super::monitor::ObjectMonitor;
 

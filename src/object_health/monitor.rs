@@ -11,10 +11,10 @@ use tokio::sync::{Notify, watch};
 
 use crate::catalog::Catalog;
 use crate::codec::{decode_message, encode_message};
-use crate::directory::LossRecords;
 use crate::env::{Clock, Monotonic, deadline_in, timeout_at};
 use crate::membership::{Gossip, Liveness};
 use crate::net::{HandlerError, Message, ServiceId, call_large};
+use crate::registry::LossRecords;
 use crate::replication::ReplicationError;
 use crate::ring::Layout;
 use crate::types::NodeId;

@@ -9,9 +9,9 @@ use futures_util::FutureExt;
 use prometheus::{IntGauge, IntGaugeVec};
 
 use crate::catalog::{InspectError, ShardCursor};
-use crate::directory::{BucketRecord, LossRecords, ShardId};
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
+use crate::registry::{BucketRecord, LossRecords, ShardId};
 use crate::replication::{ReplicaSet, ReplicationError};
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::NodeId;

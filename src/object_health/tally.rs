@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::blob::Availability;
 use crate::catalog::InspectedPage;
-use crate::directory::ShardId;
+use crate::registry::ShardId;
 use crate::ring::Partition;
 
 /// Counts of the objects in one index shard that clients cannot read.
@@ -118,7 +118,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::{ShardTally, Tally};
-    use crate::directory::ShardId;
+    use crate::registry::ShardId;
     use crate::types::BucketId;
 
     fn tally(index: u16, unreadable: u64, lost: u64) -> Tally {

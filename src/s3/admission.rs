@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::catalog::is_small_body;
-use crate::directory::OwnerId;
 use crate::http::admission::{Permit, PermitPool};
+use crate::registry::OwnerId;
 
 use super::access::caller::Caller;
 use super::error::{Code, S3Error};
@@ -116,8 +116,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::Admission;
-    use crate::directory::{Credential, OwnerId};
     use crate::env::UnixMillis;
+    use crate::registry::{Credential, OwnerId};
     use crate::s3::access::caller::Caller;
     use crate::s3::operation::Operation;
     use crate::s3::request::Request;

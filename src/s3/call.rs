@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::auth::Authenticator;
 use crate::catalog::Catalog;
-use crate::directory::{BucketRecord, Directory};
 use crate::env::{Clock, Entropy};
+use crate::registry::{BucketRecord, Registry};
 use crate::replication::Level;
 
 use super::access::authorize::Access;
@@ -65,7 +65,7 @@ impl Call {
     }
 
     /// Returns the registry, which stores buckets and credentials.
-    pub(crate) fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Registry {
         self.shared.catalog.directory()
     }
 

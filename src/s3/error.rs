@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use crate::auth::{AuthCode, AuthError};
 use crate::catalog::{BodyError, CatalogError};
-use crate::directory::{BucketRecord, DirectoryError};
+use crate::registry::{BucketRecord, RegistryError};
 use crate::replication::Outcome;
 
 use super::ops::version;
@@ -306,15 +306,15 @@ impl From<BodyError> for S3Error {
     }
 }
 
-impl From<DirectoryError> for S3Error {
-    fn from(error: DirectoryError) -> Self {
+impl From<RegistryError> for S3Error {
+    fn from(error: RegistryError) -> Self {
         let message = error.to_string();
         match error {
-            DirectoryError::BucketTaken => Self::new(Code::BucketAlreadyExists),
-            DirectoryError::BucketOwned => Self::new(Code::BucketAlreadyOwnedByYou),
-            DirectoryError::BucketNotEmpty => Self::new(Code::BucketNotEmpty),
-            DirectoryError::Lockless { .. } => Self::with(Code::InvalidBucketState, message),
-            DirectoryError::Unversionable { .. } => Self::needs_strong(&message),
+            RegistryError::BucketTaken => Self::new(Code::BucketAlreadyExists),
+            RegistryError::BucketOwned => Self::new(Code::BucketAlreadyOwnedByYou),
+            RegistryError::BucketNotEmpty => Self::new(Code::BucketNotEmpty),
+            RegistryError::Lockless { .. } => Self::with(Code::InvalidBucketState, message),
+            RegistryError::Unversionable { .. } => Self::needs_strong(&message),
             other => CatalogError::from(other).into(),
         }
     }

@@ -11,9 +11,9 @@ use tracing::Instrument as _;
 
 use crate::auth::{self, Authenticated, Authenticator, Payload};
 use crate::catalog::{Catalog, CatalogError};
-use crate::directory::settings::Right;
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use crate::http::Caller as Peer;
+use crate::registry::settings::Right;
 use crate::replication::{Level, Outcome};
 
 use super::access::authorize::authorize;

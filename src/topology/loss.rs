@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::blob::needed_for;
-use crate::directory::BucketRecord;
-use crate::directory::settings::KvMode;
+use crate::blob::fragment_write_quorum;
+use crate::registry::BucketRecord;
+use crate::registry::settings::KvMode;
 use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
 use crate::types::{Code, NodeId};
@@ -65,7 +65,7 @@ impl Scheme {
     fn severity(self, replicas: usize, gone: usize) -> Option<Severity> {
         let (acknowledged, needed) = match self {
             Self::Replicas { level, .. } => (level.writes(replicas), 1),
-            Self::Erasure(code) => (needed_for(code, Level::Strong), code.data()),
+            Self::Erasure(code) => (fragment_write_quorum(code, Level::Strong), code.data()),
         };
         if replicas < needed {
             // A bucket lists every code that it ever used. No readable object uses a code that

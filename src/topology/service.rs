@@ -12,11 +12,11 @@ use tokio::sync::{Notify, RwLock};
 
 use crate::blob::Blobs;
 use crate::codec::{decode_message, encode_message};
-use crate::directory::Directory;
 use crate::env::{Worker, deadline_in};
 use crate::membership::{Liveness, Membership};
 use crate::net::{HandlerError, Message, ServiceId};
 use crate::reconfiguration::{MoveProgress, ReplicaAssignments};
+use crate::registry::Registry;
 use crate::replication::{Coordinator, Hints, METADATA_PARTITION, Repair};
 use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use crate::types::NodeId;
@@ -95,7 +95,7 @@ pub(super) struct RebalanceState {
 #[derive(Clone)]
 pub struct Topology {
     pub(super) coordinator: Coordinator,
-    pub(super) registry: Directory,
+    pub(super) registry: Registry,
     pub(super) blobs: Blobs,
     pub(super) repair: Arc<Repair>,
     pub(super) hints: Arc<Hints>,
@@ -115,7 +115,7 @@ impl Topology {
     /// Creates the service from the node's other components.
     #[must_use]
     pub fn new(
-        registry: &Directory,
+        registry: &Registry,
         blobs: &Blobs,
         repair: &Arc<Repair>,
         hints: &Arc<Hints>,

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::availability::LocalState;
 
-use super::extent::{Coded, ExtentRecord, ObjectName, Origin};
+use super::extent::{ErasureCoding, ExtentRecord, ObjectName, Origin};
 use super::extent_row::ExtentRow;
-use super::wanted::{FetchReason, FetchRow, Wanted};
-use super::wire::{BlobReply, BlobRequest, FragmentHeader, PieceHeader, Rival};
+use super::fetch_queue::{FetchEntry, FetchReason, FetchRow};
+use super::wire::{BlobReply, BlobRequest, FragmentClaim, FragmentHeader, PieceHeader};
 use crate::causality::HybridTime;
 use crate::codec::Crc32c;
 use crate::fuzz::{Target, messages, stored_values};
@@ -32,7 +32,8 @@ fn record() -> ExtentRecord {
 }
 
 fn fragment() -> ExtentRecord {
-    let coded = Coded { code: "2+1".parse().unwrap(), checksums: Bytes::from_static(b"checksum") };
+    let coded =
+        ErasureCoding { code: "2+1".parse().unwrap(), checksums: Bytes::from_static(b"checksum") };
     ExtentRecord { coded: Some(coded), fragment: 3, ..record() }
 }
 
@@ -48,7 +49,7 @@ fn requests_and_answers() {
             BlobRequest::PutWhole { extent, checksums, record },
             BlobRequest::Holds { extent },
             BlobRequest::Probe { extents: vec![extent, extent] },
-            BlobRequest::Which { extent, rival: Some(Rival { node: NODE, fragment: 2 }) },
+            BlobRequest::Which { extent, rival: Some(FragmentClaim { node: NODE, fragment: 2 }) },
             BlobRequest::Fragment { extent, stripes: (3, 5) },
         ],
     );
@@ -97,7 +98,7 @@ fn stored_extents() {
         "fetches",
         &[FetchReason::Missing, FetchReason::Damaged].map(|reason| FetchRow { reason }),
     );
-    Target::binary("extent keys", [vec![0; 38]]).run(|input| match Wanted::parse(input) {
+    Target::binary("extent keys", [vec![0; 38]]).run(|input| match FetchEntry::parse(input) {
         None => "rejected".to_owned(),
         Some(wanted) => {
             assert_eq!(wanted.row.stored(wanted.partition), input);

@@ -2,22 +2,23 @@
 
 use bytes::Bytes;
 
-use super::lost_writes::LostWrite;
-use super::objects::decode_manifest;
-use super::reclaim::Namers;
-use super::reclaim::{
-    Holding, UnrefName, UnrefRow, Unreferenced, names_of_head, names_of_upload, names_of_version,
+use super::gc::Referrers;
+use super::gc::{
+    ExtentRole, GcEntry, GcEntryKey, GcEntryKind, extents_of_object, extents_of_upload,
+    extents_of_version,
 };
-use super::remote::{CatalogReply, CatalogRequest};
-use super::rows::{KeptVersion, VersionId, VersionName, VersionRow};
+use super::lost_writes::LostWrite;
+use super::messages::{CatalogReply, CatalogRequest};
+use super::objects::decode_manifest;
 use super::rows::{ObjectRow, UploadRow};
+use super::rows::{VersionContents, VersionId, VersionName, VersionRow};
 use super::values::{KvRow, KvValue};
 use crate::blob::{ExtentRef, ObjectName};
 use crate::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
 use crate::codec::{decode_format, encode_format, encode_message};
-use crate::directory::DirectoryError;
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, fixtures, messages, rows, stored_values, told};
+use crate::registry::RegistryError;
 use crate::replication::{Outcome, Record, Version};
 use crate::ring::Partition;
 use crate::types::{BucketId, ExtentId, Key, NodeId, UploadId};
@@ -43,10 +44,10 @@ fn heads_of_objects() {
     ];
     let key = Key::new("key").unwrap();
     rows::<ObjectRow>("object records", fixtures(&names), |row| {
-        let _seen = (row.head(&key), names_of_head(row));
+        let _seen = (row.head(&key), extents_of_object(row));
     });
     Target::binary("object records in listings", fixtures(&names)).run(|stored| {
-        let listed = ObjectRow::head_in(stored, key.clone());
+        let listed = ObjectRow::decode_listing_entry(stored, key.clone());
         let whole = decode_format::<ObjectRow>(stored).ok();
         assert!(
             whole.is_some() || !matches!(listed, Ok(None)),
@@ -63,17 +64,17 @@ fn heads_of_objects() {
 #[test]
 fn versions() {
     let version = Version::succeed(None, actor(), stamp(8), 0);
-    let kept = KeptVersion { object: None, is_null: true, written: TIME, inline: Bytes::new() };
+    let kept = VersionContents { object: None, is_null: true, written: TIME, inline: Bytes::new() };
     let row = VersionRow {
         source: version.order(),
         version,
         bucket: BucketId::from_bytes([1; 16]),
         bucket_epoch: 1,
-        kept: Some(kept),
+        stored: Some(kept),
     };
-    let corpus = [row.clone(), VersionRow { kept: None, ..row }];
+    let corpus = [row.clone(), VersionRow { stored: None, ..row }];
     let corpus = corpus.iter().map(|row| encode_format(row).unwrap()).collect();
-    rows::<VersionRow>("versions", corpus, |row| drop(names_of_version(row)));
+    rows::<VersionRow>("versions", corpus, |row| drop(extents_of_version(row)));
     let names = [String::from("null"), VersionId::Named(VersionName::FIRST).to_string()];
     Target::text("version ids", names, ["0", "f", "F", "-"]).run(
         |input| match std::str::from_utf8(input) {
@@ -89,7 +90,7 @@ fn uploads() {
     let key = Key::new("key").unwrap();
     rows::<UploadRow>("uploads", fixtures(&names), |row| {
         let upload = UploadId::from_bytes([4; 16]);
-        let _seen = (row.summary(&key, upload), row.part(1), names_of_upload(row));
+        let _seen = (row.summary(&key, upload), row.part(1), extents_of_upload(row));
     });
 }
 
@@ -97,7 +98,8 @@ fn uploads() {
 fn keys_and_values() {
     let context = CausalContext { time: TIME, ..CausalContext::default() };
     let value = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
-    let asked = |value| KvRow::asked((BucketId::from_bytes([1; 16]), 1), context.clone(), value);
+    let asked =
+        |value| KvRow::from_request((BucketId::from_bytes([1; 16]), 1), context.clone(), value);
     let mut corpus = fixtures(&["kv"]);
     corpus.extend([value("value"), None].map(|value| {
         let row = asked(value.map(KvValue::new))
@@ -125,19 +127,22 @@ fn lost() -> LostWrite {
 fn notes() {
     stored_values("lost writes", &[lost(), LostWrite { size: None, etag: None, ..lost() }]);
     let what = [
-        Unreferenced::Extent { length: 5, holding: Holding::Manifest, code: None },
-        Unreferenced::Parts,
-        Unreferenced::Completing,
-        Unreferenced::Upload,
-        Unreferenced::Version,
+        GcEntryKind::Extent { length: 5, role: ExtentRole::Manifest, code: None },
+        GcEntryKind::Parts,
+        GcEntryKind::Completing,
+        GcEntryKind::Upload,
+        GcEntryKind::Version,
     ];
-    let namers = Some(Namers::Since(TIME));
-    stored_values("unrefs", &what.map(|what| UnrefRow { what, n: 3, since: TIME, namers }));
+    let namers = Some(Referrers::Since(TIME));
+    stored_values(
+        "unrefs",
+        &what.map(|what| GcEntry { kind: what, n: 3, since: TIME, referrers: namers }),
+    );
     let object =
         ObjectName { routing: Bytes::from_static(b"routing"), sort: Bytes::from_static(b"key") };
-    let name = UnrefName { partition: Partition(7), object, id: [9; 16] };
+    let name = GcEntryKey { partition: Partition(7), object, id: [9; 16] };
     Target::binary("unref keys", [name.key().to_vec()]).run(|input| {
-        match UnrefName::parse(input) {
+        match GcEntryKey::parse(input) {
             None => "rejected".to_owned(),
             Some(name) => {
                 assert_eq!(name.key(), input);
@@ -174,7 +179,7 @@ fn requests_and_answers() {
             CatalogReply::Done,
             CatalogReply::PurgeFloor { floor: TIME },
             CatalogReply::Lost { lost: vec![lost()] },
-            CatalogReply::Failed { error: DirectoryError::Unavailable { outcome, reason } },
+            CatalogReply::Failed { error: RegistryError::Unavailable { outcome, reason } },
         ],
     );
 }

@@ -4,14 +4,16 @@
 use bytes::Bytes;
 
 use super::buckets::CreateBucket;
-use super::changes::{DirectoryReply, DirectoryRequest};
-use super::error::DirectoryError;
+use super::changes::{RegistryReply, RegistryRequest};
+use super::error::RegistryError;
 use super::exchange::TableRows;
 use super::lock_rule::{LockRule, ObjectLocking};
 use super::records::{BucketName, OwnerId, Versioning};
 use super::rows::{BucketRow, CredentialRow};
 use super::secret_box::SecretBox;
-use super::settings::policy::{Fact, Facts, Question, Stage, Who};
+use super::settings::policy::{
+    CallerIdentity, ConditionContext, ConditionKey, EvaluationStage, PolicyRequest,
+};
 use super::settings::{Policy, SettingsChange};
 use crate::env::OsEntropy;
 use crate::fuzz::{Target, fixture, fixtures, messages, rows, told};
@@ -62,8 +64,8 @@ const POLICIES: [&str; 3] = [
 /// Request context that has a value for every condition key, so that all conditions are evaluated.
 struct NoFacts;
 
-impl Facts for NoFacts {
-    fn values(&self, fact: &Fact) -> Option<Vec<String>> {
+impl ConditionContext for NoFacts {
+    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
         Some(vec![format!("{fact:?}")])
     }
 }
@@ -99,12 +101,12 @@ fn policies() {
             Err(refused) => return refused.0.chars().take(24).collect(),
         };
         assert_eq!(Policy::from(text.to_owned()), policy);
-        let question = Question {
-            who: Some(Who { owner: "a1", name: "ann", access_key_id: "QKA" }),
+        let question = PolicyRequest {
+            who: Some(CallerIdentity { owner: "a1", name: "ann", access_key_id: "QKA" }),
             action: "s3:GetObject",
             resource: Some("bucket/x/y"),
             facts: &NoFacts,
-            stage: Stage::Final,
+            stage: EvaluationStage::Final,
         };
         format!("{:?} {}", policy.opinion(&question), policy.is_public())
     });
@@ -119,30 +121,30 @@ fn requests_and_answers() {
     messages(
         "registry requests",
         &[
-            DirectoryRequest::CreateBucket(CreateBucket {
+            RegistryRequest::CreateBucket(CreateBucket {
                 n: Some(3),
                 locking: ObjectLocking::On,
                 ..CreateBucket::new(name.clone(), OwnerId("o".to_owned()), level)
             }),
-            DirectoryRequest::ChangeSettings {
+            RegistryRequest::ChangeSettings {
                 name: name.clone(),
                 id,
                 change: SettingsChange::Policy(Some(Policy::from("{}".to_owned()))),
             },
-            DirectoryRequest::SetBucket { name: name.clone(), id, level },
-            DirectoryRequest::SetLock { name: name.clone(), id, rule: LockRule::default() },
-            DirectoryRequest::SetVersioning {
+            RegistryRequest::SetBucket { name: name.clone(), id, level },
+            RegistryRequest::SetLock { name: name.clone(), id, rule: LockRule::default() },
+            RegistryRequest::SetVersioning {
                 name: name.clone(),
                 id,
                 versioning: Versioning::Enabled,
             },
-            DirectoryRequest::DeleteBucket { name, id },
-            DirectoryRequest::CreateCredential {
+            RegistryRequest::DeleteBucket { name, id },
+            RegistryRequest::CreateCredential {
                 name: "n".to_owned(),
                 given: Some(("id".to_owned(), "secret".to_owned())),
             },
-            DirectoryRequest::Digest { table: TableId::Buckets },
-            DirectoryRequest::Rows { table: TableId::Credentials, after: bytes(b"after") },
+            RegistryRequest::Digest { table: TableId::Buckets },
+            RegistryRequest::Rows { table: TableId::Credentials, after: bytes(b"after") },
         ],
     );
     let rows = vec![(bytes(b"sort"), bytes(b"record"))];
@@ -151,10 +153,10 @@ fn requests_and_answers() {
     messages(
         "registry responses",
         &[
-            DirectoryReply::Done,
-            DirectoryReply::Digest { digest: vec![1; 16] },
-            DirectoryReply::Rows { rows },
-            DirectoryReply::Failed { error: DirectoryError::Unavailable { outcome, reason } },
+            RegistryReply::Done,
+            RegistryReply::Digest { digest: vec![1; 16] },
+            RegistryReply::Rows { rows },
+            RegistryReply::Failed { error: RegistryError::Unavailable { outcome, reason } },
         ],
     );
 }

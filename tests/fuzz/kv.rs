@@ -6,8 +6,8 @@ use super::scan::{Asked, read_token, token};
 use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::{CausalContext, HybridTime};
-use crate::directory::BucketRecord;
 use crate::fuzz::{Target, request_head};
+use crate::registry::BucketRecord;
 use crate::replication::Level;
 use crate::types::Key;
 

@@ -9,10 +9,10 @@ use super::request::Request;
 use super::request::conditions;
 use super::request::range;
 use crate::auth::Payload;
-use crate::catalog::{ObjectHead, ObjectSettings};
-use crate::directory::settings::StorageClass;
+use crate::catalog::{ObjectRecord, ObjectSettings};
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, request_head};
+use crate::registry::settings::StorageClass;
 use crate::s3::body::{Content, Promise};
 use crate::types::Key;
 
@@ -174,8 +174,8 @@ fn documents() {
         .run(|input| format!("{:?}", super::ops::fuzz::documents(input)));
 }
 
-fn object(size: u64) -> ObjectHead {
-    ObjectHead {
+fn object(size: u64) -> ObjectRecord {
+    ObjectRecord {
         key: Key::new("key").unwrap(),
         version: None,
         size,

@@ -9,8 +9,8 @@ use super::{
     lock_configuration, object_lock, ownership_controls, public_access_block, versioning,
 };
 use crate::codec::Crc32c;
-use crate::directory::OwnerId;
 use crate::fuzz::Target;
+use crate::registry::OwnerId;
 use crate::s3::error::S3Error;
 use crate::s3::features::acl::Wish;
 use crate::s3::features::lifecycle;

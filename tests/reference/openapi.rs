@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use syn::{Attribute, Fields, GenericArgument, Item, ItemEnum, LitStr, PathArguments, Token, Type};
 
-use crate::directory::KeyName;
 use crate::generated::source::{Source, split_path, string_literal};
+use crate::registry::KeyName;
 use crate::replication::Level;
 use crate::types::{BucketId, ByteCount, ClusterId, Code, DiskId, NodeId, Zone};
 

@@ -12,13 +12,13 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::blob::UpkeepSettings;
-use quorate::catalog::{CatalogLimits, ClassSettings, CollectionSettings, Keeping};
-use quorate::directory::settings::StorageClass;
+use quorate::blob::BlobRepairSettings;
+use quorate::catalog::{CatalogLimits, ClassSettings, GcSettings, RedundancyScheme};
 use quorate::env::{Tasks, UnixMillis};
 use quorate::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
 use quorate::net::{FrameMetadata, Transport};
 use quorate::node::{Foundation, Node, NodeSettings, Seams, StartError};
+use quorate::registry::settings::StorageClass;
 use quorate::replication::{HintLimits, RepairSettings, Timeouts};
 use quorate::ring::PartitionCount;
 use quorate::store::{Disk, Family};
@@ -76,9 +76,9 @@ pub struct ClusterOptions {
     /// The limits on hints stored for unreachable replicas.
     pub hints: HintLimits,
     /// The settings for background blob maintenance.
-    pub upkeep: UpkeepSettings,
+    pub upkeep: BlobRepairSettings,
     /// The garbage collection settings.
-    pub collection: CollectionSettings,
+    pub collection: GcSettings,
 }
 
 impl Default for ClusterOptions {
@@ -100,12 +100,15 @@ impl Default for ClusterOptions {
             segment_size: ByteCount::mib(1),
             repair: RepairSettings::default(),
             hints: HintLimits::default(),
-            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
-            collection: CollectionSettings {
+            upkeep: BlobRepairSettings {
+                scrub_interval: Duration::from_secs(60),
+                ..<_>::default()
+            },
+            collection: GcSettings {
                 read_grace: Timeouts::default().answer * 6,
                 read_grace_min: Timeouts::default().answer * 6,
                 uploads_kept: Timeouts::default().answer * 9,
-                ..CollectionSettings::default()
+                ..GcSettings::default()
             },
         }
     }
@@ -302,7 +305,7 @@ impl Cluster {
         }
         let foundation = Foundation::lay(seams).await?;
         sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn FrameMetadata>);
-        let keeping = self.options.code.map(Keeping::Coded);
+        let keeping = self.options.code.map(RedundancyScheme::Coded);
         let class = keeping.map(|keeping| (StorageClass::Standard, keeping));
         let settings = NodeSettings {
             name: format!("machine-{}", sim.address.ip()),

@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use parking_lot::Mutex;
-use quorate::catalog::{CatalogError, Deletion, ListEntry, ListObjects, NewObject, WriteCondition};
-use quorate::directory::{BucketName, BucketRecord, CreateBucket, DirectoryError, OwnerId};
+use quorate::catalog::{
+    CatalogError, DeletionRequest, ListEntry, ListObjects, NewObject, WriteCondition,
+};
 use quorate::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
 use quorate::node::Node;
+use quorate::registry::{BucketName, BucketRecord, CreateBucket, OwnerId, RegistryError};
 use quorate::replication::{Level, Outcome};
 use quorate::types::{BucketId, Key};
 
@@ -264,7 +266,7 @@ impl Client {
     async fn delete_bucket(&self, bucket: &BucketRecord) {
         let word = match self.node.directory.delete_bucket(bucket).await {
             Ok(()) => "bucket deleted",
-            Err(DirectoryError::BucketNotEmpty) => "bucket not empty",
+            Err(RegistryError::BucketNotEmpty) => "bucket not empty",
             Err(_) => "bucket not deleted",
         };
         self.count(word);
@@ -323,7 +325,7 @@ impl Client {
                 if self
                     .node
                     .catalog
-                    .delete_object(bucket, &head.key, Deletion::default())
+                    .delete_object(bucket, &head.key, DeletionRequest::default())
                     .await
                     .is_ok()
                 {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate::blob::UpkeepSettings;
-use quorate::catalog::{CatalogLimits, CollectionSettings};
+use quorate::blob::BlobRepairSettings;
+use quorate::catalog::{CatalogLimits, GcSettings};
 use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
 use quorate::types::{ByteCount, Code, Key, NodeId};
 use serde::{Deserialize, Serialize};
@@ -172,13 +172,16 @@ impl Plan {
                 age_max: Duration::from_secs(self.hint_seconds),
                 ..HintLimits::default()
             },
-            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
-            collection: CollectionSettings {
+            upkeep: BlobRepairSettings {
+                scrub_interval: Duration::from_secs(60),
+                ..<_>::default()
+            },
+            collection: GcSettings {
                 // Twice the maximum request duration under this configuration.
                 read_grace: answer * 6,
                 read_grace_min: answer * 6,
                 uploads_kept: answer * 9,
-                ..CollectionSettings::default()
+                ..GcSettings::default()
             },
         }
     }

@@ -15,9 +15,9 @@ use anyhow::{Context, anyhow, bail};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use quorate::catalog::{CatalogError, ListEntry, ListObjects, NewObject, WriteCondition};
-use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::Outcome;
 use quorate::types::Key;
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use futures_util::future::select;
 use parking_lot::Mutex;
-use quorate::directory::settings::BucketSettings;
-use quorate::directory::{BucketName, CreateBucket, OwnerId};
+use quorate::registry::settings::BucketSettings;
+use quorate::registry::{BucketName, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::types::NodeId;
 

@@ -17,16 +17,16 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate::blob::{EXTENT_BYTES_MAX, STALL_MAX};
 use quorate::catalog::{
-    BodyError, BodyMd5, BodySource, CatalogError, CollectionSettings, Deletion, KvBase, KvEntry,
-    KvScan, ListObjects, ListVersions, LostWrite, NamedPart, NewObject, ObjectSettings, PutReceipt,
-    VerifiedBody, VersionId, WriteCondition,
-};
-use quorate::directory::settings::Tags;
-use quorate::directory::{
-    BucketRecord, CreateBucket, DirectoryError, LockRule, OwnerId, RootChange, Versioning,
+    BodyError, BodyMd5, BodySource, CatalogError, CompletedPart, DeletionRequest, GcSettings,
+    KvBase, KvEntry, KvScan, ListObjects, ListVersions, LostWrite, NewObject, ObjectSettings,
+    PutReceipt, VerifiedBody, VersionId, WriteCondition,
 };
 use quorate::env::metrics;
 use quorate::node::Node;
+use quorate::registry::settings::Tags;
+use quorate::registry::{
+    BucketRecord, CreateBucket, LockRule, OwnerId, RegistryError, RootChange, Versioning,
+};
 use quorate::replication::{Level, OperatorCommand, Outcome, RepairSettings};
 use quorate::ring::PartitionCount;
 use quorate::store::Family;
@@ -399,7 +399,7 @@ fn a_sloppy_bucket_changes_its_level_with_all_members_only_and_says_who_is_missi
 
         let refused = rig.node(1).directory.set_level(&bucket, Level::All).await.unwrap_err();
 
-        let DirectoryError::Unavailable { outcome, reason } = refused else { panic!("{refused}") };
+        let RegistryError::Unavailable { outcome, reason } = refused else { panic!("{refused}") };
         assert_eq!(outcome, Outcome::None);
         let name = rig.node(1).coordinator.peers().name_of(World::node_id(3));
         assert!(reason.contains(&name), "{reason}");
@@ -425,7 +425,7 @@ fn a_bucket_counts_as_sloppy_until_every_member_has_heard_that_it_is_not() {
         rig.split(&[3], &[1, 2]);
         let first = directory.set_level(&bucket, Level::Strict).await.unwrap_err();
         assert!(
-            matches!(first, DirectoryError::Unavailable { outcome: Outcome::Unknown, .. }),
+            matches!(first, RegistryError::Unavailable { outcome: Outcome::Unknown, .. }),
             "{first}"
         );
         assert_eq!(directory.bucket("tests").unwrap().level, Level::Strict);
@@ -434,7 +434,7 @@ fn a_bucket_counts_as_sloppy_until_every_member_has_heard_that_it_is_not() {
 
         let again = directory.set_level(&bucket, Level::Strict).await;
 
-        assert!(matches!(again, Err(DirectoryError::Unavailable { .. })), "{again:?}");
+        assert!(matches!(again, Err(RegistryError::Unavailable { .. })), "{again:?}");
         rig.heal(&[3], &[1, 2]);
         set_level(&rig, &bucket, Level::Strict).await;
         let late = put(&rig.node(3), &bucket, "k", 200).await.unwrap();
@@ -460,17 +460,17 @@ fn a_bucket_that_just_left_a_sloppy_level_is_not_empty_because_a_majority_says_s
 
         let early = directory.delete_bucket(&strict).await;
 
-        assert!(matches!(early, Err(DirectoryError::Unavailable { .. })), "{early:?}");
+        assert!(matches!(early, Err(RegistryError::Unavailable { .. })), "{early:?}");
         rig.heal(&[3], &[1, 2]);
         let late = loop {
             match directory.delete_bucket(&strict).await {
-                Err(DirectoryError::Unavailable { .. } | DirectoryError::BucketChanging) => {
+                Err(RegistryError::Unavailable { .. } | RegistryError::BucketChanging) => {
                     rig.pause(1).await;
                 }
                 late => break late,
             }
         };
-        assert!(matches!(late, Err(DirectoryError::BucketNotEmpty)), "{late:?}");
+        assert!(matches!(late, Err(RegistryError::BucketNotEmpty)), "{late:?}");
     });
 }
 
@@ -539,7 +539,7 @@ fn what_was_meant_for_a_bucket_that_is_gone_is_not_done_to_its_successor() {
         ];
 
         for refused in refused {
-            assert!(matches!(refused, Err(DirectoryError::NoSuchBucket)), "{refused:?}");
+            assert!(matches!(refused, Err(RegistryError::NoSuchBucket)), "{refused:?}");
         }
         assert_eq!(directory.bucket("tests").unwrap(), new);
     });
@@ -553,20 +553,18 @@ fn a_sloppy_bucket_becomes_strong_by_way_of_strict_only() {
         let directory = &node.directory;
 
         let refused = directory.set_level(&bucket, Level::Strong).await.unwrap_err();
-        assert!(
-            matches!(&refused, DirectoryError::Refused { reason } if reason.contains("strict"))
-        );
+        assert!(matches!(&refused, RegistryError::Refused { reason } if reason.contains("strict")));
 
         directory.set_level(&bucket, Level::Strict).await.unwrap();
         let early = directory.set_level(&bucket, Level::Strong).await.unwrap_err();
-        assert!(matches!(&early, DirectoryError::Refused { reason } if reason.contains("repair")));
+        assert!(matches!(&early, RegistryError::Refused { reason } if reason.contains("repair")));
 
         let since = node.coordinator.site().now();
         node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         let strong = loop {
             match directory.set_level(&bucket, Level::Strong).await {
                 Ok(strong) => break strong,
-                Err(DirectoryError::Refused { .. }) => rig.pause(1).await,
+                Err(RegistryError::Refused { .. }) => rig.pause(1).await,
                 Err(other) => panic!("{other}"),
             }
         };
@@ -584,7 +582,7 @@ async fn cut_off(node: &Node, bucket: &BucketRecord, patience: Duration) -> Uplo
     let upload = started.unwrap().0;
     let mut body = ReadyBody::new(vec![7; 30_000]);
     let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
-    let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+    let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
     let completing = std::pin::pin!(catalog.uploads().complete(bucket, &key, upload, named.into()));
     let pause = node.seams.clock.sleep(patience);
     drop(futures_util::future::select(completing, pause).await);
@@ -615,7 +613,10 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
                     node.catalog.uploads().abort(&bucket, &key, upload).await.unwrap();
                 } else {
                     gets_all(&node, &bucket, &key, 30_000).await;
-                    node.catalog.delete_object(&bucket, &key, Deletion::default()).await.unwrap();
+                    node.catalog
+                        .delete_object(&bucket, &key, DeletionRequest::default())
+                        .await
+                        .unwrap();
                 }
             }
         });
@@ -651,7 +652,10 @@ fn an_abort_of_what_was_to_be_completed_completes_it() {
             assert_eq!(aborted.is_ok(), open, "after {millis} ms: {aborted:?}");
             assert_eq!(node.catalog.head_object(&bucket, &key, None).await.is_ok(), !open);
             if !open {
-                node.catalog.delete_object(&bucket, &key, Deletion::default()).await.unwrap();
+                node.catalog
+                    .delete_object(&bucket, &key, DeletionRequest::default())
+                    .await
+                    .unwrap();
             }
         }
     });
@@ -786,7 +790,8 @@ fn writes_beyond_what_a_disk_takes_are_refused_at_once() {
             let key = Key::new(format!("k-{number}").into_bytes()).unwrap();
             let (node, bucket, rig) = (Arc::clone(&node), Arc::clone(&bucket), Arc::clone(&rig));
             async move {
-                let deleted = node.catalog.delete_object(&bucket, &key, Deletion::default()).await;
+                let deleted =
+                    node.catalog.delete_object(&bucket, &key, DeletionRequest::default()).await;
                 (deleted, rig.world().time().elapsed() - began)
             }
         });
@@ -898,7 +903,7 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
                 break;
             }
             drop(node.catalog.uploads().abort(&bucket, &key, upload).await);
-            drop(node.catalog.delete_object(&bucket, &key, Deletion::default()).await);
+            drop(node.catalog.delete_object(&bucket, &key, DeletionRequest::default()).await);
         }
         assert!(overwritten > 0, "no completion was interrupted after creating its object");
     });
@@ -906,7 +911,7 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
 
 /// Crashes node 1 after a completion has created its object but before it marks the upload, and
 /// then restarts the node.
-async fn left_unmarked(rig: &Rig, bucket: &Arc<BucketRecord>) -> (UploadId, Vec<NamedPart>) {
+async fn left_unmarked(rig: &Rig, bucket: &Arc<BucketRecord>) -> (UploadId, Vec<CompletedPart>) {
     left_at(rig, bucket, "object created, upload not marked").await
 }
 
@@ -915,14 +920,14 @@ async fn left_at(
     rig: &Rig,
     bucket: &Arc<BucketRecord>,
     point: &'static str,
-) -> (UploadId, Vec<NamedPart>) {
+) -> (UploadId, Vec<CompletedPart>) {
     let key = Key::new(UPLOADED).unwrap();
     let (node, catalog) = (World::node_id(1), rig.node(1).catalog.clone());
     let started = catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
     let upload = started.unwrap().0;
     let mut body = ReadyBody::new(vec![7; 30_000]);
     let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
-    let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+    let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
     rig.cluster.coverage().arm(Armed { node, point });
     let (bucket, parts) = (Arc::clone(bucket), named.clone());
     let work = async move {
@@ -1053,7 +1058,7 @@ fn a_completion_replaces_what_a_clock_that_was_ahead_has_stamped() {
         let mut body = ReadyBody::new(vec![7; 30_000]);
         let part = catalog.uploads().put_part(&bucket, &key, upload, 1, &mut body).await.unwrap();
 
-        let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+        let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         catalog.uploads().complete(&bucket, &key, upload, named.into()).await.unwrap();
 
         gets_all(&rig.node(2), &bucket, &key, 30_000).await;
@@ -1070,7 +1075,11 @@ fn a_repeated_completion_does_not_bring_back_what_was_deleted_and_purged() {
             let bucket = rig.bucket(level).await;
             let key = Key::new(UPLOADED).unwrap();
             let (upload, named) = left_unmarked(&rig, &bucket).await;
-            rig.node(2).catalog.delete_object(&bucket, &key, Deletion::default()).await.unwrap();
+            rig.node(2)
+                .catalog
+                .delete_object(&bucket, &key, DeletionRequest::default())
+                .await
+                .unwrap();
             let holds = |node| {
                 let rows = rig.cluster.rows(node);
                 rows.keys().any(|(family, _)| *family == Family::Objects)
@@ -1199,7 +1208,7 @@ fn what_a_client_sent_before_it_hung_up_is_freed_though_an_owner_is_away() {
 fn who_reads_what_is_overwritten_has_the_whole_read_grace() {
     let usual = ClusterOptions::default();
     let hours = |hours: u64| Duration::from_secs(hours * 3_600);
-    let collection = CollectionSettings { read_grace: hours(6), ..usual.collection };
+    let collection = GcSettings { read_grace: hours(6), ..usual.collection };
     with_options(ClusterOptions { collection, ..usual }, 42, |rig| async move {
         let bucket = rig.bucket(Level::Strong).await;
         put(&rig.node(1), &bucket, "k", 30_000).await.unwrap();
@@ -1225,7 +1234,7 @@ fn versioning_is_acknowledged_only_when_no_owners_are_left_to_write_without_it()
 
         for _ in 0..3 {
             let refused = directory.set_versioning(&bucket, Versioning::Enabled).await;
-            assert!(matches!(refused, Err(DirectoryError::Unavailable { .. })), "{refused:?}");
+            assert!(matches!(refused, Err(RegistryError::Unavailable { .. })), "{refused:?}");
         }
 
         rig.heal(&[4, 5], &[1, 2, 3]);
@@ -1245,7 +1254,8 @@ fn what_is_called_null_is_deleted_for_good_though_the_bucket_keeps_versions_sinc
             catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
         // This request uses the bucket settings from before versioning was enabled.
-        let deletion = Deletion { version: Some(VersionId::Null), ..Deletion::default() };
+        let deletion =
+            DeletionRequest { version: Some(VersionId::Null), ..DeletionRequest::default() };
         catalog.delete_object(&before, &key, deletion).await.unwrap();
 
         let left =

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt};
-use quorate::catalog::{CatalogLimits, Deletion, ListEntry, ListObjects};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::catalog::{CatalogLimits, DeletionRequest, ListEntry, ListObjects};
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::types::{ByteCount, Key};
 use quorate_simulation::cluster::ClusterOptions;
@@ -88,7 +88,7 @@ async fn listed(
 }
 
 async fn delete(node: &Node, bucket: &BucketRecord, name: &str) {
-    node.catalog.delete_object(bucket, &key(name), Deletion::default()).await.unwrap();
+    node.catalog.delete_object(bucket, &key(name), DeletionRequest::default()).await.unwrap();
 }
 
 /// Creates a bucket and waits until the nodes have finished their startup work.

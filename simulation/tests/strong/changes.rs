@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::catalog::{
-    CatalogError, NamedPart, NewObject, ObjectSettingsChange, VersionId, WriteCondition,
+    CatalogError, CompletedPart, NewObject, ObjectSettingsChange, VersionId, WriteCondition,
 };
-use quorate::directory::{BucketRecord, CreateBucket, DirectoryError, OwnerId, Versioning};
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
 use quorate::replication::{Level, TableId};
 use quorate::store::Family;
 use quorate::types::UploadId;
@@ -36,7 +36,7 @@ fn a_completion_that_was_acknowledged_is_not_lost_to_a_write_that_needed_its_abs
             let name = format!("raced {race}");
             let (upload, etag) = upload(&lab, &name, "completed").await;
             let catalog = lab.node(1).catalog.clone();
-            let named = vec![NamedPart { number: 1, etag, checksums: Vec::new() }];
+            let named = vec![CompletedPart { number: 1, etag, checksums: Vec::new() }];
             let key = key(&name);
             let complete = catalog.uploads().complete(&lab.bucket, &key, upload, named.into());
             let create = async {
@@ -217,7 +217,7 @@ fn no_round_from_before_the_deletion_of_a_bucket_was_tried_goes_on_after_it() {
 
         let refused = directory.delete_bucket(&lab.bucket).await;
 
-        assert!(matches!(refused, Err(DirectoryError::BucketNotEmpty)), "{refused:?}");
+        assert!(matches!(refused, Err(RegistryError::BucketNotEmpty)), "{refused:?}");
         assert!(directory.bucket("tests").unwrap().epoch > lab.bucket.epoch);
         // Requests with the old bucket epoch are retried automatically.
         lab.put(3, "k", "new", WriteCondition::Always).await.unwrap();
@@ -302,7 +302,7 @@ fn buckets_are_changed_while_the_disk_of_the_first_member_takes_nothing() {
         }
         let refused = lab.node(2).directory.delete_bucket(&lab.bucket).await;
 
-        assert!(matches!(refused, Err(DirectoryError::BucketNotEmpty)), "{refused:?}");
+        assert!(matches!(refused, Err(RegistryError::BucketNotEmpty)), "{refused:?}");
         let given_back = lab.node(3).directory.bucket("tests").unwrap();
         put_into(&lab, 3, &given_back, ("new", WriteCondition::Always)).await.unwrap();
         lab.cluster.relieve(Fault::at(Kind::SyncError, crate::lab::id(1)));

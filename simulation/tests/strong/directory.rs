@@ -1,8 +1,8 @@
 //! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
 //! remains after they are deleted.
 
-use quorate::directory::settings::{Right, Rights, SettingsChange};
-use quorate::directory::{CreateBucket, OwnerId};
+use quorate::registry::settings::{Right, Rights, SettingsChange};
+use quorate::registry::{CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::store::Family;
 

@@ -11,8 +11,8 @@ use futures_util::{FutureExt, StreamExt};
 use quorate::catalog::{
     BodyError, BodyMd5, BodySource, CatalogError, NewObject, VerifiedBody, WriteCondition,
 };
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::{Level, RepairSettings};
 use quorate::types::{Key, NodeId};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate::catalog::{
-    CatalogError, Deletion, NamedPart, NewObject, ObjectSettingsChange, WriteCondition,
+    CatalogError, CompletedPart, DeletionRequest, NewObject, ObjectSettingsChange, WriteCondition,
 };
 use quorate::replication::{
     Level, Outcome, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
@@ -123,7 +123,7 @@ async fn contend(lab: &Lab, via: u8, client: usize) -> Vec<String> {
             _ => lab
                 .node(via)
                 .catalog
-                .delete_object(&lab.bucket, &key("busy"), Deletion::default())
+                .delete_object(&lab.bucket, &key("busy"), DeletionRequest::default())
                 .await
                 .map(drop),
         };
@@ -193,7 +193,7 @@ async fn upload(lab: &Lab, via: u8, times: u64) {
         let mut part = Text::new("made of parts");
         let part =
             catalog.uploads().put_part(&lab.bucket, &key, upload, 1, &mut part).await.unwrap();
-        let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+        let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         match catalog.uploads().complete(&lab.bucket, &key, upload, named.into()).await {
             // The completion is recorded durably, so any node that finds the record finishes it.
             Ok(_) | Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => {}
@@ -262,8 +262,12 @@ fn a_minority_says_in_time_that_it_cannot_tell_and_nothing_else() {
         for name in ["k", "never written"] {
             lab.assert_unavailable(lab.get(1, name)).await;
             lab.assert_unavailable(catalog.head_object(&bucket, &key(name), None)).await;
-            lab.assert_unavailable(catalog.delete_object(&bucket, &key(name), Deletion::default()))
-                .await;
+            lab.assert_unavailable(catalog.delete_object(
+                &bucket,
+                &key(name),
+                DeletionRequest::default(),
+            ))
+            .await;
             // The local replica shows the first key as present and the second as absent.
             let same = WriteCondition::Matches(vec![etag.clone()]);
             for condition in [WriteCondition::Always, WriteCondition::Absent, same] {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate::catalog::{CatalogError, KvBase, KvRead, KvScan};
-use quorate::directory::settings::{BucketSettings, KvMode};
-use quorate::directory::{BucketRecord, CreateBucket, DirectoryError, OwnerId};
+use quorate::registry::settings::{BucketSettings, KvMode};
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId, RegistryError};
 use quorate::replication::{Level, Outcome};
 
 use crate::lab::{Lab, id, key, with_lab};
@@ -131,7 +131,7 @@ fn a_bucket_with_strong_keys_is_not_empty_and_lists_them() {
         let page = catalog.kv().scan(&bucket, Level::Strong, &scan).await.unwrap();
         assert_eq!(page.entries.len(), 1);
         let refused = catalog.directory().delete_bucket(&bucket).await;
-        assert!(matches!(refused, Err(DirectoryError::BucketNotEmpty)), "{refused:?}");
+        assert!(matches!(refused, Err(RegistryError::BucketNotEmpty)), "{refused:?}");
 
         let asked = (Level::Strong, KvBase::Anything);
         catalog.kv().delete(&bucket, &key("k"), asked).await.unwrap();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate::catalog::{KvBase, ListVersions, WriteCondition};
-use quorate::directory::settings::{BucketSettings, KvMode};
-use quorate::directory::{BucketRecord, CreateBucket, OwnerId, Versioning};
+use quorate::registry::settings::{BucketSettings, KvMode};
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate::replication::Level;
 use quorate::store::Family;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate::catalog::{CatalogError, Completion, NamedPart, NewObject, WriteCondition};
+use quorate::catalog::{CatalogError, CompletedPart, CompletionRequest, NewObject, WriteCondition};
 use quorate::replication::{Level, Outcome};
 use quorate::types::UploadId;
 use quorate_simulation::coverage::Armed;
@@ -11,19 +11,19 @@ use quorate_simulation::coverage::Armed;
 use crate::lab::{Lab, Text, id, key, with_lab};
 
 /// Creates an upload with one part, and returns its ID and the part list for completing it.
-async fn upload(lab: &Lab, name: &str) -> (UploadId, Vec<NamedPart>) {
+async fn upload(lab: &Lab, name: &str) -> (UploadId, Vec<CompletedPart>) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
     let started = catalog.uploads().create(bucket, key(name), NewObject::default()).await;
     let (upload, _) = started.unwrap();
     let mut text = Text::new("completed");
     let part = catalog.uploads().put_part(bucket, &key(name), upload, 1, &mut text).await;
     let etag = part.unwrap().head.etag;
-    (upload, vec![NamedPart { number: 1, etag, checksums: Vec::new() }])
+    (upload, vec![CompletedPart { number: 1, etag, checksums: Vec::new() }])
 }
 
 /// Returns a completion that succeeds only if the key is absent.
-fn if_absent(parts: Vec<NamedPart>) -> Completion {
-    Completion { parts, condition: WriteCondition::Absent, ..Completion::default() }
+fn if_absent(parts: Vec<CompletedPart>) -> CompletionRequest {
+    CompletionRequest { parts, condition: WriteCondition::Absent, ..CompletionRequest::default() }
 }
 
 #[test]

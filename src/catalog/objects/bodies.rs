@@ -3,29 +3,29 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::blob::{ExtentRef, NewBytes};
+use crate::blob::{BlobWriteParams, ExtentRef};
 use crate::catalog::body::{BodySource, VerifiedBody, is_small_body};
 use crate::catalog::checksum::Checksum;
 use crate::catalog::encryption::{BodyKey, Encryption};
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::{object_name, object_row};
-use crate::catalog::rows::BodyPlace;
+use crate::catalog::row_keys::{object_name, object_row};
+use crate::catalog::rows::BodyLocation;
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::codec::{Crc32c, encode_message};
-use crate::directory::BucketRecord;
-use crate::directory::settings::StorageClass;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageClass;
 use crate::types::Key;
 
 use super::get::load_manifest;
 
 /// The maximum number of extents listed directly in an object record. A longer list is stored as a
 /// manifest.
-const EXTENTS_IN_HEAD_MAX: usize = 64;
+const EXTENTS_IN_RECORD_MAX: usize = 64;
 
 /// A stored body that no record references yet.
 pub(in crate::catalog) struct StoredBody {
-    pub(in crate::catalog) place: BodyPlace,
+    pub(in crate::catalog) place: BodyLocation,
     pub(in crate::catalog) inline: Bytes,
     /// The plaintext size in bytes, which may differ from the stored size.
     pub(in crate::catalog) size: u64,
@@ -37,19 +37,19 @@ pub(in crate::catalog) struct StoredBody {
 
 /// The encryption state for a new body, or `None` for a plaintext body.
 #[derive(Default)]
-struct Cover(Option<(Box<Encryption>, BodyKey)>);
+struct BodyCipher(Option<(Box<Encryption>, BodyKey)>);
 
-impl Cover {
-    fn whole(&self, text: Bytes) -> Result<Bytes, CatalogError> {
+impl BodyCipher {
+    fn whole(&self, plaintext: Bytes) -> Result<Bytes, CatalogError> {
         match &self.0 {
-            Some((_, key)) => key.encrypt_whole(&text),
-            None => Ok(text),
+            Some((_, key)) => key.encrypt_whole(&plaintext),
+            None => Ok(plaintext),
         }
     }
 
     fn stored(
         self,
-        (place, inline): (BodyPlace, Bytes),
+        (place, inline): (BodyLocation, Bytes),
         size: u64,
         verified: VerifiedBody,
     ) -> Result<StoredBody, CatalogError> {
@@ -57,100 +57,107 @@ impl Cover {
             Some((_, key)) => key.etag(&verified.md5.digest())?,
             None => hex::encode(verified.md5.digest()),
         };
-        let kept = |(encryption, key): (Box<Encryption>, BodyKey)| {
-            Box::new(encryption.of_bodies(vec![key.salt]))
+        let with_salt = |(encryption, key): (Box<Encryption>, BodyKey)| {
+            Box::new(encryption.with_salts(vec![key.salt]))
         };
-        let encryption = self.0.map(kept);
+        let encryption = self.0.map(with_salt);
         Ok(StoredBody { place, inline, size, etag, checksums: verified.checksums, encryption })
     }
 }
 
 /// Returns the write parameters for new extents of the object `key`.
-pub(in crate::catalog) fn new_bytes(
+pub(in crate::catalog) fn extent_write_params(
     bucket: &BucketRecord,
     key: &Key,
-    begun: HybridTime,
-) -> NewBytes {
+    started_at: HybridTime,
+) -> BlobWriteParams {
     let object = object_name(&object_row(bucket, key));
-    NewBytes { object, begun, n: usize::from(bucket.n), level: bucket.level, code: None }
+    BlobWriteParams {
+        object,
+        begun: started_at,
+        n: usize::from(bucket.n),
+        level: bucket.level,
+        code: None,
+    }
 }
 
 impl Catalog {
-    /// Returns the parameters of [`new_bytes`] with the erasure code of `class`.
+    /// Returns the parameters of [`extent_write_params`] with the erasure code of `class`.
     ///
     /// # Errors
     /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
-    pub(in crate::catalog) fn new_bytes_of(
+    pub(in crate::catalog) fn extent_write_params_for_class(
         &self,
         class: StorageClass,
         bucket: &BucketRecord,
         key: &Key,
-        begun: HybridTime,
-    ) -> Result<NewBytes, CatalogError> {
+        started_at: HybridTime,
+    ) -> Result<BlobWriteParams, CatalogError> {
         let code = self.code_of(class, bucket)?;
-        Ok(NewBytes { code, ..new_bytes(bucket, key, begun) })
+        Ok(BlobWriteParams { code, ..extent_write_params(bucket, key, started_at) })
     }
 
-    fn cover(&self, encryption: Option<Box<Encryption>>) -> Result<Cover, CatalogError> {
+    fn body_cipher(&self, encryption: Option<Box<Encryption>>) -> Result<BodyCipher, CatalogError> {
         let entropy = &*self.coordinator.site().entropy;
         let with_key = |encryption: Box<Encryption>| {
             let key = encryption.new_body(entropy)?;
             Ok::<_, CatalogError>((encryption, key))
         };
-        encryption.map(with_key).transpose().map(Cover)
+        encryption.map(with_key).transpose().map(BodyCipher)
     }
 
     /// Reads a body to its end and stores it inline, attached or as extents, depending on its size.
     pub(super) async fn store_body(
         &self,
-        bytes: NewBytes,
+        params: BlobWriteParams,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
-        let _one_of_many =
+        let _body_permit =
             (!is_small_body(body.length())).then(|| self.bodies.try_acquire()).transpose()?;
         let attached_max = self.limits.attached_max.as_usize();
-        let announced = body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
-        if announced > attached_max {
-            return self.stream_body(bytes, Vec::new(), body, encryption).await;
+        let declared_length =
+            body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
+        if declared_length > attached_max {
+            return self.stream_body(params, Vec::new(), body, encryption).await;
         }
-        let mut gathered = Gathered::default();
+        let mut buffer = BodyBuffer::default();
         while let Some(piece) = body.next().await? {
-            if gathered.len() + piece.len() > attached_max {
-                let begun = vec![gathered.whole(), piece];
-                return self.stream_body(bytes, begun, body, encryption).await;
+            if buffer.len() + piece.len() > attached_max {
+                let started_at = vec![buffer.whole(), piece];
+                return self.stream_body(params, started_at, body, encryption).await;
             }
-            gathered.push(piece, announced);
+            buffer.push(piece, declared_length);
         }
         let verified = body.verify()?;
-        let (size, cover) = (gathered.len(), self.cover(encryption)?);
-        let whole = cover.whole(gathered.whole())?;
+        let (size, body_cipher) = (buffer.len(), self.body_cipher(encryption)?);
+        let whole = body_cipher.whole(buffer.whole())?;
         if size <= self.limits.inline_max.as_usize() {
             let length = u32::try_from(whole.len()).map_err(|_| CatalogError::Internal {
                 reason: "the inline body is too long".into(),
             })?;
-            let place = BodyPlace::Inline { crc: Crc32c::of(&whole), length };
-            return cover.stored((place, whole), size as u64, verified);
+            let place = BodyLocation::Inline { crc: Crc32c::of(&whole), length };
+            return body_cipher.stored((place, whole), size as u64, verified);
         }
-        let extent = self.blobs.put_attached(bytes, whole).await?;
-        cover.stored((BodyPlace::Attached(extent), Bytes::new()), size as u64, verified)
+        let extent = self.blobs.put_attached(params, whole).await?;
+        body_cipher.stored((BodyLocation::Attached(extent), Bytes::new()), size as u64, verified)
     }
 
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
     pub(in crate::catalog) async fn stream_body(
         &self,
-        bytes: NewBytes,
-        begun: Vec<Bytes>,
+        params: BlobWriteParams,
+        started_at: Vec<Bytes>,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
-        let cover = self.cover(encryption)?;
-        let mut encryptor = cover.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
-        let bytes = self.with_code_in_use(bytes).await;
-        let mut writer = self.blobs.writer(bytes.clone());
-        let (mut size, mut begun) = (0u64, begun.into_iter());
+        let body_cipher = self.body_cipher(encryption)?;
+        let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
+        let params = self.with_registered_code(params).await;
+        let mut writer = self.blobs.writer(params.clone());
+        let (mut size, mut started_at) = (0u64, started_at.into_iter());
         loop {
-            let next = match begun.next() {
+            let next = match started_at.next() {
                 Some(piece) => Some(piece),
                 None => body.next().await?,
             };
@@ -173,37 +180,37 @@ impl Catalog {
             writer.push(encryptor.finish()?).await?;
         }
         let extents = writer.finish().await?;
-        let place = self.place(bytes, extents).await?;
-        cover.stored((place, Bytes::new()), size, verified)
+        let place = self.place(params, extents).await?;
+        body_cipher.stored((place, Bytes::new()), size, verified)
     }
 
     /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.
     pub(in crate::catalog) async fn place(
         &self,
-        bytes: NewBytes,
+        params: BlobWriteParams,
         extents: Vec<ExtentRef>,
-    ) -> Result<BodyPlace, CatalogError> {
-        if extents.len() <= EXTENTS_IN_HEAD_MAX {
-            return Ok(BodyPlace::Extents(extents));
+    ) -> Result<BodyLocation, CatalogError> {
+        if extents.len() <= EXTENTS_IN_RECORD_MAX {
+            return Ok(BodyLocation::Extents(extents));
         }
         // Losing the manifest loses the whole object, so it is always replicated and never
         // erasure-coded.
-        let mut writer = self.blobs.writer(NewBytes { code: None, ..bytes });
+        let mut writer = self.blobs.writer(BlobWriteParams { code: None, ..params });
         writer.push(encode_message(&extents)?.into()).await?;
-        Ok(BodyPlace::Manifest(writer.finish().await?))
+        Ok(BodyLocation::Manifest(writer.finish().await?))
     }
 
     /// Returns the extents of a body, loading its manifest if it has one.
     pub(in crate::catalog) async fn extents_of(
         &self,
         bucket: &BucketRecord,
-        place: &BodyPlace,
+        place: &BodyLocation,
     ) -> Result<Vec<ExtentRef>, CatalogError> {
         match place {
-            BodyPlace::Extents(extents) => Ok(extents.clone()),
-            BodyPlace::Attached(extent) => Ok(vec![*extent]),
-            BodyPlace::Inline { .. } => Ok(Vec::new()),
-            BodyPlace::Manifest(list) => {
+            BodyLocation::Extents(extents) => Ok(extents.clone()),
+            BodyLocation::Attached(extent) => Ok(vec![*extent]),
+            BodyLocation::Inline { .. } => Ok(Vec::new()),
+            BodyLocation::Manifest(list) => {
                 load_manifest(&self.blobs, list, usize::from(bucket.n)).await
             }
         }
@@ -213,30 +220,30 @@ impl Catalog {
 /// A buffer for a small body. A single piece is not copied. With several pieces, each is copied on
 /// arrival, while it is still in the CPU cache.
 #[derive(Default)]
-struct Gathered {
-    only: Bytes,
+struct BodyBuffer {
+    single_piece: Bytes,
     copied: BytesMut,
 }
 
-impl Gathered {
+impl BodyBuffer {
     fn len(&self) -> usize {
-        self.only.len() + self.copied.len()
+        self.single_piece.len() + self.copied.len()
     }
 
-    /// Appends `piece`. `announced` is the length that the client declared.
-    fn push(&mut self, piece: Bytes, announced: usize) {
+    /// Appends `piece`. `declared_length` is the length that the client declared.
+    fn push(&mut self, piece: Bytes, declared_length: usize) {
         if self.len() == 0 {
-            self.only = piece;
+            self.single_piece = piece;
             return;
         }
         if self.copied.is_empty() {
-            self.copied.reserve(announced.max(self.only.len() + piece.len()));
-            self.copied.extend_from_slice(&std::mem::take(&mut self.only));
+            self.copied.reserve(declared_length.max(self.single_piece.len() + piece.len()));
+            self.copied.extend_from_slice(&std::mem::take(&mut self.single_piece));
         }
         self.copied.extend_from_slice(&piece);
     }
 
     fn whole(self) -> Bytes {
-        if self.copied.is_empty() { self.only } else { self.copied.freeze() }
+        if self.copied.is_empty() { self.single_piece } else { self.copied.freeze() }
     }
 }

@@ -9,96 +9,97 @@
 use std::sync::Arc;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{MakeHead, PutReceipt};
-use crate::catalog::keys::object_row;
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::object_record::{PutReceipt, UpdateRecordFn};
+use crate::catalog::row_keys::object_row;
+use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
 use crate::env::probe;
+use crate::registry::BucketRecord;
 use crate::replication::{Level, ReadDetail};
 use crate::types::Key;
 
 impl Catalog {
-    /// Writes the result of `make` under a key. In a versioned bucket, the result becomes a new
+    /// Writes the result of `update` under a key. In a versioned bucket, the result becomes a new
     /// version.
     ///
     /// # Errors
-    /// Returns the error of `make`, or an error if too few replicas respond.
-    pub(in crate::catalog) async fn change_head(
+    /// Returns the error of `update`, or an error if too few replicas respond.
+    pub(in crate::catalog) async fn update_object(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        make: Arc<MakeHead>,
-        begun: HybridTime,
+        update: Arc<UpdateRecordFn>,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         if bucket.level != Level::Strong {
-            return self.replace_head(bucket, key, &*make, begun).await;
+            return self.read_then_write(bucket, key, &*update, started_at).await;
         }
         if bucket.is_versioned() {
-            return self.add_version(bucket, key, make, begun).await;
+            return self.add_version(bucket, key, update, started_at).await;
         }
-        match self.decide_head(bucket, key, Arc::clone(&make), begun).await {
+        match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
             Err(CatalogError::BucketChanging) => {
-                let fresh = self.directory.refreshed(bucket).await?;
+                let fresh = self.directory.refresh_bucket(bucket).await?;
                 if fresh.level != Level::Strong {
                     return Err(CatalogError::BucketChanging);
                 }
                 if fresh.is_versioned() {
-                    return self.add_version(&fresh, key, make, begun).await;
+                    return self.add_version(&fresh, key, update, started_at).await;
                 }
-                self.decide_head(&fresh, key, make, begun).await
+                self.update_object_row(&fresh, key, update, started_at).await
             }
-            decided => decided,
+            result => result,
         }
     }
 
-    /// Replaces the object record with the result of `make`, which reuses the current data.
+    /// Replaces the object record with the result of `update`, which reuses the current data.
     ///
     /// It never creates a new version, because only one version may reference an extent. After a
-    /// lost race, `make` runs again on the new record. `begun` is the start time of the request.
+    /// lost race, `update` runs again on the new record. `started_at` is the start time of the request.
     ///
     /// # Errors
     /// - [`CatalogError::BucketChanging`] if the bucket has become versioned.
     /// - [`CatalogError::SlowDown`] if the update keeps losing races.
-    /// - The error of `make`, or an error if too few replicas respond.
-    pub(super) async fn change_in_place(
+    /// - The error of `update`, or an error if too few replicas respond.
+    pub(super) async fn update_in_place(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        make: Arc<MakeHead>,
-        begun: HybridTime,
+        update: Arc<UpdateRecordFn>,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let site = self.coordinator.site();
         if bucket.level != Level::Strong {
-            return self.replace_head(bucket, key, &*make, begun).await;
+            return self.read_then_write(bucket, key, &*update, started_at).await;
         }
         if bucket.is_versioned() {
             return Err(CatalogError::BucketChanging);
         }
-        let until = self.patience_ends();
+        let deadline = self.retry_deadline();
         loop {
-            match self.decide_head(bucket, key, Arc::clone(&make), begun).await {
+            match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
                 // The attempt changed nothing, so it is safe to retry as a new update.
-                Err(CatalogError::Overtaken) if site.clock.monotonic() < until => {
+                Err(CatalogError::Overtaken) if site.clock.monotonic() < deadline => {
                     probe::sometimes("an in-place update loses a race");
-                    self.pause_after_overtaking().await;
+                    self.back_off().await;
                 }
-                decided => return decided.map_err(CatalogError::without_condition),
+                result => return result.map_err(CatalogError::without_condition),
             }
         }
     }
 
     /// Updates a record without Paxos, by a read followed by a write. The two steps are not atomic.
-    async fn replace_head(
+    async fn read_then_write(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        make: &MakeHead,
-        begun: HybridTime,
+        update: &UpdateRecordFn,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let row = object_row(bucket, key);
-        let held = self.read(&row, Copies::of(bucket), ReadDetail::RecordAndBytes).await?;
-        let new = make(held.row.as_ref(), &held.inline)?;
-        self.write_head_blindly(bucket, key, &new, begun).await
+        let current =
+            self.read(&row, ReplicationParams::of(bucket), ReadDetail::RecordAndBytes).await?;
+        let new = update(current.row.as_ref(), &current.inline)?;
+        self.overwrite_object_row(bucket, key, &new, started_at).await
     }
 }

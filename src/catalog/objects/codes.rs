@@ -1,33 +1,33 @@
 //! Selection of the erasure code for a storage class, and registration of each code with the bucket
 //! before its first use.
 
-use crate::blob::{NewBytes, ObjectName};
-use crate::catalog::classes::{ClassFault, Keeping};
+use crate::blob::{BlobWriteParams, ObjectName};
+use crate::catalog::classes::{ClassFault, RedundancyScheme};
 use crate::catalog::encoding_policy::{EncodingPolicy, default_code};
 use crate::catalog::error::CatalogError;
 use crate::catalog::service::Catalog;
-use crate::directory::settings::{SettingsChange, StorageClass};
-use crate::directory::{BucketRecord, bucket_of};
+use crate::registry::settings::{SettingsChange, StorageClass};
+use crate::registry::{BucketRecord, bucket_of};
 use crate::ring::{FragmentPlacement, Layout};
 use crate::types::Code;
 
 impl Catalog {
-    /// Registers the erasure code of `bytes` with the bucket. If not all members can be notified,
+    /// Registers the erasure code of `params` with the bucket. If not all members can be notified,
     /// it returns parameters for replication instead.
-    pub(super) async fn with_code_in_use(&self, bytes: NewBytes) -> NewBytes {
-        let Some(code) = bytes.code else { return bytes };
-        match self.take_into_use(&bytes.object, code).await {
-            Ok(()) => bytes,
+    pub(super) async fn with_registered_code(&self, params: BlobWriteParams) -> BlobWriteParams {
+        let Some(code) = params.code else { return params };
+        match self.register_code(&params.object, code).await {
+            Ok(()) => params,
             Err(error) => {
                 tracing::info!(%code, %error, "failed to register an erasure code; fell back to replication for this body");
-                NewBytes { code: None, ..bytes }
+                BlobWriteParams { code: None, ..params }
             }
         }
     }
 
     /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
     /// partition's replicas depend on the codes in use.
-    async fn take_into_use(&self, object: &ObjectName, code: Code) -> Result<(), CatalogError> {
+    async fn register_code(&self, object: &ObjectName, code: Code) -> Result<(), CatalogError> {
         let bucket = bucket_of(&object.routing).and_then(|id| self.directory.bucket_by_id(id));
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
         if !bucket.settings.codes.contains(&code) {
@@ -48,11 +48,11 @@ impl Catalog {
         bucket: &BucketRecord,
     ) -> Result<Option<Code>, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let configured = self.classes.agreement(&layout).said.0.get(&class).copied();
+        let configured = self.classes.agreement(&layout).agreed.0.get(&class).copied();
         let configured = match configured {
-            Some(Keeping::Coded(code)) => Some(code),
+            Some(RedundancyScheme::Coded(code)) => Some(code),
             None if class.is_cold() => None,
-            Some(Keeping::Copies) | None => return Ok(None),
+            Some(RedundancyScheme::Copies) | None => return Ok(None),
         };
         let (placements, nodes) = (self.classes.placements(&layout), layout.storage_nodes());
         let both = [&placements.current, &placements.target];
@@ -88,14 +88,14 @@ impl Catalog {
     ) -> Vec<ClassFault> {
         let agreement = self.classes.agreement(layout);
         let disputed = agreement.disputed.iter().copied().map(ClassFault::Disputed);
-        let unsuitable = agreement.said.0.iter().filter_map(|(&class, keeping)| {
-            let Keeping::Coded(code) = *keeping else { return None };
+        let unsuitable = agreement.agreed.0.iter().filter_map(|(&class, scheme)| {
+            let RedundancyScheme::Coded(code) = *scheme else { return None };
             if code.fragments() > nodes {
                 return Some(ClassFault::TooWide { class, code, nodes });
             }
             let zone_load = placement.zone_load(code).filter(|load| *load > code.parity())?;
             let safe = default_code(StorageClass::StandardIa, &[placement], 3);
-            let safe = safe.map_or(Keeping::Copies, Keeping::Coded);
+            let safe = safe.map_or(RedundancyScheme::Copies, RedundancyScheme::Coded);
             Some(ClassFault::ZoneUnsafe { class, code, zone_load, safe })
         });
         disputed.chain(unsuitable).collect()
@@ -111,6 +111,6 @@ impl Catalog {
     ) -> EncodingPolicy {
         let agreement = self.classes.agreement(layout);
         let is_disputed = |class| agreement.disputed.contains(&class);
-        EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.said, is_disputed)
+        EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.agreed, is_disputed)
     }
 }

@@ -6,17 +6,17 @@ use bytes::Bytes;
 
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::NewHead;
+use crate::catalog::object_record::RecordUpdate;
 use crate::catalog::rows::{ObjectRow, VersionId};
 use crate::catalog::service::Catalog;
-use crate::catalog::versions::{Deletion, Removal};
-use crate::directory::BucketRecord;
+use crate::catalog::versions::{DeletionRequest, DeletionResult};
+use crate::registry::BucketRecord;
 use crate::replication::{Level, ServiceLevel};
 use crate::types::Key;
 
 /// Returns the result of a deletion that involves no version ID and no delete marker.
-const fn nothing_left(served: ServiceLevel) -> Removal {
-    Removal { version: None, is_marker: false, served }
+const fn unversioned_result(served: ServiceLevel) -> DeletionResult {
+    DeletionResult { version: None, is_marker: false, served }
 }
 
 impl Catalog {
@@ -32,8 +32,8 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        deletion: Deletion,
-    ) -> Result<Removal, CatalogError> {
+        deletion: DeletionRequest,
+    ) -> Result<DeletionResult, CatalogError> {
         let fresh;
         let mut bucket = bucket;
         if deletion.version == Some(VersionId::Null)
@@ -43,7 +43,7 @@ impl Catalog {
             match self.delete_only_version(bucket, key, &deletion.condition).await {
                 // The bucket has become versioned, so delete its `null` version.
                 Err(CatalogError::BucketChanging) => {
-                    fresh = self.directory.refreshed(bucket).await?;
+                    fresh = self.directory.refresh_bucket(bucket).await?;
                     bucket = &fresh;
                 }
                 deleted => return deleted,
@@ -53,7 +53,7 @@ impl Catalog {
             Some(VersionId::Named(_))
                 if !bucket.is_versioned() && bucket.level != Level::Strong =>
             {
-                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
+                Ok(unversioned_result(ServiceLevel { level: bucket.level, degraded: false }))
             }
             // This node may not know yet that versioning is enabled, so a strong bucket always
             // checks the record.
@@ -72,24 +72,25 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         condition: WriteCondition,
-    ) -> Result<Removal, CatalogError> {
+    ) -> Result<DeletionResult, CatalogError> {
         let needs_object = condition.needs_object();
         let deleted = match self.check_condition(bucket, key, &condition, None).await {
             Ok(()) => {
-                let begun = self.coordinator.site().now();
-                self.write_head(bucket, key, NewHead::default(), condition, begun).await
+                let started_at = self.coordinator.site().now();
+                self.write_object_row(bucket, key, RecordUpdate::default(), condition, started_at)
+                    .await
             }
             Err(error) => Err(error),
         };
         match deleted {
             // A missing object satisfies any deletion condition that does not require an ETag.
             Err(CatalogError::NoSuchKey) if !needs_object => {
-                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
+                Ok(unversioned_result(ServiceLevel { level: bucket.level, degraded: false }))
             }
             deleted => {
                 let receipt = deleted?;
                 let (version, served) = (receipt.head.version, receipt.served);
-                Ok(Removal { version, is_marker: bucket.is_versioned(), served })
+                Ok(DeletionResult { version, is_marker: bucket.is_versioned(), served })
             }
         }
     }
@@ -104,18 +105,20 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         condition: &WriteCondition,
-    ) -> Result<Removal, CatalogError> {
+    ) -> Result<DeletionResult, CatalogError> {
         let condition = condition.clone();
-        let make = move |standing: Option<&ObjectRow>, _: &Bytes| {
-            condition.judge(standing).map(|()| NewHead::default())
+        let update = move |current: Option<&ObjectRow>, _: &Bytes| {
+            condition.evaluate(current).map(|()| RecordUpdate::default())
         };
-        match self.change_in_place(bucket, key, Arc::new(make), self.coordinator.site().now()).await
+        match self
+            .update_in_place(bucket, key, Arc::new(update), self.coordinator.site().now())
+            .await
         {
             // A missing version counts as already deleted.
             Err(CatalogError::NoSuchKey) => {
-                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
+                Ok(unversioned_result(ServiceLevel { level: bucket.level, degraded: false }))
             }
-            deleted => deleted.map(|receipt| nothing_left(receipt.served)),
+            deleted => deleted.map(|receipt| unversioned_result(receipt.served)),
         }
     }
 }

@@ -8,13 +8,13 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 use crate::blob::{Blobs, ExtentRef};
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
-use crate::catalog::records::ObjectHead;
-use crate::catalog::rows::{BodyPlace, LiveObject, VersionId};
+use crate::catalog::records::ObjectRecord;
+use crate::catalog::rows::{BodyLocation, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::FoundVersion;
 use crate::cipher::Decryptor;
 use crate::codec::decode_message;
-use crate::directory::{BucketRecord, routing_of};
+use crate::registry::{BucketRecord, routing_of};
 use crate::replication::{ReadDetail, ServiceLevel};
 use crate::types::Key;
 
@@ -24,13 +24,13 @@ pub type ByteStream = BoxStream<'static, Result<Bytes, CatalogError>>;
 /// An object whose record has been read and whose data can be streamed.
 pub struct ObjectReader {
     /// The object's metadata.
-    pub head: ObjectHead,
+    pub head: ObjectRecord,
     /// The consistency level that the read achieved.
     pub served: ServiceLevel,
     blobs: Blobs,
     n: usize,
     routing: Bytes,
-    place: BodyPlace,
+    place: BodyLocation,
     inline: Bytes,
 }
 
@@ -50,8 +50,8 @@ impl Catalog {
     ) -> Result<ObjectReader, CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
         let head = found.head(key);
-        let FoundVersion { object: LiveObject { body: place, .. }, inline, served, .. } = found;
-        if let BodyPlace::Inline { crc, .. } = place
+        let FoundVersion { object: StoredObject { body: place, .. }, inline, served, .. } = found;
+        if let BodyLocation::Inline { crc, .. } = place
             && !crc.matches(&inline)
         {
             return Err(CatalogError::BytesUnavailable {
@@ -71,7 +71,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         version: Option<VersionId>,
-    ) -> Result<(ObjectHead, ServiceLevel), CatalogError> {
+    ) -> Result<(ObjectRecord, ServiceLevel), CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
         Ok((found.head(key), found.served))
     }
@@ -112,22 +112,22 @@ impl ObjectReader {
     /// Streams the stored bytes in `range` without decrypting them.
     fn read_stored(&self, range: Range<u64>) -> ByteStream {
         match &self.place {
-            BodyPlace::Inline { .. } => {
+            BodyLocation::Inline { .. } => {
                 Box::pin(once(std::future::ready(self.inline_range(range))))
             }
-            BodyPlace::Attached(extent) => Box::pin(
+            BodyLocation::Attached(extent) => Box::pin(
                 self.blobs
                     .reader()
                     .read_attached(*extent, self.routing.clone(), self.n, range)
                     .map_err(CatalogError::from),
             ),
-            BodyPlace::Extents(extents) => Box::pin(
+            BodyLocation::Extents(extents) => Box::pin(
                 self.blobs.reader().read(extents, self.n, range).map_err(CatalogError::from),
             ),
-            BodyPlace::Manifest(list) => {
-                let (blobs, list, n) = (self.blobs.clone(), list.clone(), self.n);
+            BodyLocation::Manifest(manifest) => {
+                let (blobs, manifest, n) = (self.blobs.clone(), manifest.clone(), self.n);
                 let opened = async move {
-                    let extents = load_manifest(&blobs, &list, n).await?;
+                    let extents = load_manifest(&blobs, &manifest, n).await?;
                     Ok::<_, CatalogError>(
                         blobs.reader().read(&extents, n, range).map_err(CatalogError::from),
                     )
@@ -170,8 +170,8 @@ fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
                 };
             }
             match decryptor.push(&mut piece) {
-                Ok(Some(text)) if !text.is_empty() => {
-                    return Some((Ok(text), Some((decryptor, stored, piece))));
+                Ok(Some(plaintext)) if !plaintext.is_empty() => {
+                    return Some((Ok(plaintext), Some((decryptor, stored, piece))));
                 }
                 Ok(_) => {}
                 Err(error) => return Some((Err(error.into()), None)),
@@ -183,12 +183,12 @@ fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
 /// Reads a manifest, which lists the extents of a large body.
 pub(in crate::catalog) async fn load_manifest(
     blobs: &Blobs,
-    list: &[ExtentRef],
+    manifest: &[ExtentRef],
     n: usize,
 ) -> Result<Vec<ExtentRef>, CatalogError> {
-    let length = list.iter().map(|extent| extent.length).sum();
+    let length = manifest.iter().map(|extent| extent.length).sum();
     let mut bytes = BytesMut::new();
-    let mut stream = blobs.reader().read(list, n, 0..length);
+    let mut stream = blobs.reader().read(manifest, n, 0..length);
     while let Some(piece) = stream.next().await {
         bytes.extend_from_slice(&piece?);
     }

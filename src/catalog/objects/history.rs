@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::catalog::encryption::KeptBy;
+use crate::catalog::encryption::MasterKeyRef;
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::object_row;
 use crate::catalog::lost_writes::LostWrite;
+use crate::catalog::row_keys::object_row;
 use crate::catalog::service::Catalog;
 use crate::causality::{Dot, Stamp, VersionVector};
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::ReplicaSet;
 use crate::types::{Key, NodeId};
 
 /// The current write of a key.
 #[derive(Clone, Debug)]
-pub struct StandingWrite {
+pub struct CurrentWrite {
     /// The HLC timestamp of the write.
     pub stamp: Stamp,
     /// The version vector of all writes that precede it.
@@ -25,14 +25,14 @@ pub struct StandingWrite {
     /// The object's size in bytes and its ETag, or `None` for a tombstone.
     pub object: Option<(u64, String)>,
     /// The master key, if the object is encrypted.
-    pub encrypted: Option<KeptBy>,
+    pub encrypted: Option<MasterKeyRef>,
 }
 
 /// The known writes of a key.
 #[derive(Clone, Debug)]
 pub struct ObjectHistory {
     /// The current write, or `None` if the key has no record.
-    pub current: Option<StandingWrite>,
+    pub current: Option<CurrentWrite>,
     /// The writes that lost to concurrent writes, newest first.
     pub lost: Vec<LostWrite>,
     /// The replicas that did not respond.
@@ -51,7 +51,7 @@ impl Catalog {
     ) -> Result<ObjectHistory, CatalogError> {
         let row = object_row(bucket, key);
         let n = usize::from(bucket.n);
-        let current = self.read_head(bucket, key).await?.row.map(|row| StandingWrite {
+        let current = self.read_object_row(bucket, key).await?.row.map(|row| CurrentWrite {
             stamp: row.version.stamp,
             seen: row.version.seen,
             encrypted: row.object.as_ref().and_then(|object| {
@@ -60,17 +60,18 @@ impl Catalog {
             object: row.object.map(|object| (object.size, object.etag)),
         });
         let layout = self.coordinator.layout()?;
-        let keepers = ReplicaSet::of(&layout, row.partition(&layout));
-        let owners = keepers.owners(n);
-        let told = join_all(owners.iter().map(|owner| self.lost_at(*owner, &row))).await;
+        let replica_set = ReplicaSet::of(&layout, row.partition(&layout));
+        let replicas = replica_set.owners(n);
+        let response =
+            join_all(replicas.iter().map(|replica| self.lost_writes_on(*replica, &row))).await;
         let mut lost: BTreeMap<Dot, LostWrite> = BTreeMap::new();
         let mut unheard = Vec::new();
-        for (owner, told) in owners.iter().zip(told) {
-            match told {
-                Ok(told) => lost.extend(told.into_iter().map(|write| (write.dot, write))),
+        for (replica, response) in replicas.iter().zip(response) {
+            match response {
+                Ok(response) => lost.extend(response.into_iter().map(|write| (write.dot, write))),
                 Err(error) => {
-                    tracing::debug!(%owner, %error, "lost-write query to a replica failed");
-                    unheard.push(*owner);
+                    tracing::debug!(%replica, %error, "lost-write query to a replica failed");
+                    unheard.push(*replica);
                 }
             }
         }

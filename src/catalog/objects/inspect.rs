@@ -10,13 +10,14 @@ use futures_util::future::join_all;
 use crate::blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
 use crate::catalog::error::CatalogError;
 use crate::catalog::rows::{
-    BodyPlace, Lineup, LiveObject, ObjectRow, Place, VersionId, VersionRow, version_of,
+    BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
+    parse_version_key,
 };
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
-use crate::directory::BucketRecord;
 use crate::membership::Liveness;
+use crate::registry::BucketRecord;
 use crate::replication::{
     Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
@@ -111,7 +112,7 @@ struct StoredVersion {
     key: Bytes,
     version: Option<VersionId>,
     written: HybridTime,
-    object: LiveObject,
+    object: StoredObject,
 }
 
 impl StoredVersion {
@@ -119,28 +120,39 @@ impl StoredVersion {
     /// records that point to a version row.
     fn decode(row: RowKey, record: &[u8]) -> Result<Option<Self>, CatalogError> {
         if row.table == TableId::Objects {
-            let head = decode_format::<ObjectRow>(record)?;
-            let version = head.lineup.as_ref().map(|lineup| lineup.id());
-            let (written, key) = (head.written(), row.sort.clone());
-            let object = head.brings_bytes().then_some(head.object).flatten();
+            let object_row = decode_format::<ObjectRow>(record)?;
+            let version = object_row.version_state.as_ref().map(|version_state| version_state.id());
+            let (written, key) = (object_row.written(), row.sort.clone());
+            let object = object_row.brings_bytes().then_some(object_row.object).flatten();
             return Ok(object.map(|object| Self { row, key, version, written, object }));
         }
-        let kept = decode_format::<VersionRow>(record)?.kept;
-        let (Some(kept), Some((key, name))) = (kept, version_of(&row.sort)) else {
+        let stored_version = decode_format::<VersionRow>(record)?.stored;
+        let (Some(stored_version), Some((key, name))) =
+            (stored_version, parse_version_key(&row.sort))
+        else {
             return Ok(None);
         };
-        let version = Some(if kept.is_null { VersionId::Null } else { VersionId::Named(name) });
-        Ok(kept.object.map(|object| Self { row, key, version, written: kept.written, object }))
+        let version =
+            Some(if stored_version.is_null { VersionId::Null } else { VersionId::Named(name) });
+        Ok(stored_version.object.map(|object| Self {
+            row,
+            key,
+            version,
+            written: stored_version.written,
+            object,
+        }))
     }
 
     /// Returns the extents that the metadata references directly.
     fn extents(&self) -> Vec<RoutedExtent> {
         match &self.object.body {
-            BodyPlace::Inline { .. } => Vec::new(),
-            BodyPlace::Attached(extent) => {
+            BodyLocation::Inline { .. } => Vec::new(),
+            BodyLocation::Attached(extent) => {
                 vec![RoutedExtent { extent: *extent, routing: self.row.routing.clone() }]
             }
-            BodyPlace::Extents(all) | BodyPlace::Manifest(all) => all.iter().map(by_id).collect(),
+            BodyLocation::Extents(all) | BodyLocation::Manifest(all) => {
+                all.iter().map(by_id).collect()
+            }
         }
     }
 }
@@ -284,7 +296,7 @@ impl Catalog {
         for (stored, routed) in stored.into_iter().zip(routed) {
             let extents = routed.into_iter().zip(health.by_ref()).collect();
             let mut version = Inspected { stored, extents };
-            if let (BodyPlace::Manifest(list), true) =
+            if let (BodyLocation::Manifest(list), true) =
                 (&version.stored.object.body, version.is_readable())
             {
                 let listed = load_manifest(&self.blobs, list, n).await?;
@@ -329,17 +341,19 @@ impl Catalog {
         if stored.row.table != TableId::Versions {
             return false;
         }
-        let Some((sort, name)) = version_of(&stored.row.sort) else { return false };
+        let Some((sort, name)) = parse_version_key(&stored.row.sort) else { return false };
         let row = RowKey { table: TableId::Objects, routing: stored.row.routing.clone(), sort };
         let n = usize::from(bucket.n);
         let Ok(read) = self.coordinator.read(&row, n, Level::Strict, ReadDetail::Record).await
         else {
             return false;
         };
-        let head = read.record.and_then(|record| decode_format::<ObjectRow>(&record).ok());
-        head.as_ref().and_then(Lineup::of).is_some_and(|lineup| {
-            let is_copy = lineup.place == Place::Head && lineup.name == name;
-            is_copy || (stored.version == Some(VersionId::Null) && lineup.null() != Some(name))
+        let object_row = read.record.and_then(|record| decode_format::<ObjectRow>(&record).ok());
+        object_row.as_ref().and_then(VersionState::of).is_some_and(|version_state| {
+            let is_copy =
+                version_state.place == VersionLocation::ObjectRecord && version_state.name == name;
+            is_copy
+                || (stored.version == Some(VersionId::Null) && version_state.null() != Some(name))
         })
     }
 

@@ -4,11 +4,11 @@
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::pages::{page_start, scan_to_something};
-use crate::catalog::records::ObjectHead;
+use crate::catalog::pagination::{page_start, scan_nonempty_page};
+use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::Catalog;
-use crate::directory::{BucketRecord, shards};
+use crate::registry::{BucketRecord, shards};
 use crate::replication::{ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId};
 use crate::types::Key;
 
@@ -31,7 +31,7 @@ pub struct ListObjects {
 #[expect(clippy::large_enum_variant, reason = "nearly all entries are objects")]
 pub enum ListEntry {
     /// An object.
-    Object(ObjectHead),
+    Object(ObjectRecord),
     /// A common prefix, including the delimiter.
     CommonPrefix(Bytes),
 }
@@ -69,7 +69,7 @@ impl Catalog {
             shown: ScanVisibility::Ordinary,
         };
         let ScanPage { entries, next, served } =
-            scan_to_something(&self.coordinator, query).await?;
+            scan_nonempty_page(&self.coordinator, query).await?;
         // Continue after the last returned entry, because clients can use that as a marker.
         let last = entries.last().map(|entry| entry.position().clone());
         let mut listed = Vec::with_capacity(entries.len());
@@ -79,7 +79,9 @@ impl Catalog {
                 ScanEntry::Row { sort, record } => {
                     let key = Key::new(sort)
                         .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
-                    listed.extend(ObjectRow::head_in(&record, key)?.map(ListEntry::Object));
+                    listed.extend(
+                        ObjectRow::decode_listing_entry(&record, key)?.map(ListEntry::Object),
+                    );
                 }
             }
         }

@@ -1,19 +1,19 @@
 //! The location report, which shows operators the partition and the replicas of a key.
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::object_row;
+use crate::catalog::row_keys::object_row;
 use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::Catalog;
 use crate::causality::Stamp;
 use crate::codec::decode_format;
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::ReplicaSet;
 use crate::ring::{Partition, Token};
 use crate::types::{Key, NodeId};
 
 /// The record that one replica holds for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OwnerHolds {
+pub enum ReplicaContents {
     /// An object, written at this HLC timestamp.
     Object(Stamp),
     /// A tombstone, written at this HLC timestamp.
@@ -34,7 +34,7 @@ pub struct KeyLocation {
     /// The version of the layout that was used.
     pub layout_version: u64,
     /// The replicas in preference order, each with the record that it holds.
-    pub owners: Vec<(NodeId, OwnerHolds)>,
+    pub owners: Vec<(NodeId, ReplicaContents)>,
     /// The fallback nodes, which follow the replicas in the preference list.
     pub fallbacks: Vec<NodeId>,
 }
@@ -58,17 +58,19 @@ impl Catalog {
             .holdings(&row, n)
             .await?
             .into_iter()
-            .map(|(owner, held)| {
-                let holds = match held {
-                    Err(reason) => OwnerHolds::Unknown(reason),
-                    Ok(None) => OwnerHolds::Nothing,
+            .map(|(replica, record_result)| {
+                let contents = match record_result {
+                    Err(reason) => ReplicaContents::Unknown(reason),
+                    Ok(None) => ReplicaContents::Nothing,
                     Ok(Some(record)) => match decode_format::<ObjectRow>(&record) {
-                        Err(error) => OwnerHolds::Unknown(error.to_string()),
-                        Ok(row) if row.object.is_some() => OwnerHolds::Object(row.version.stamp),
-                        Ok(row) => OwnerHolds::Deleted(row.version.stamp),
+                        Err(error) => ReplicaContents::Unknown(error.to_string()),
+                        Ok(row) if row.object.is_some() => {
+                            ReplicaContents::Object(row.version.stamp)
+                        }
+                        Ok(row) => ReplicaContents::Deleted(row.version.stamp),
                     },
                 };
-                (owner, holds)
+                (replica, contents)
             })
             .collect();
         Ok(KeyLocation {

@@ -7,25 +7,25 @@ mod delete;
 mod get;
 mod history;
 mod inspect;
-mod keeping;
 mod list;
 mod location;
+mod placement;
 mod put;
-mod reclassing;
 mod settings;
+mod transition;
 
 pub use get::{ByteStream, ObjectReader};
-pub use history::{ObjectHistory, StandingWrite};
+pub use history::{CurrentWrite, ObjectHistory};
 pub use inspect::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
-pub use keeping::{KeptBody, KeptExtent};
 pub use list::{ListEntry, ListObjects, ListPage};
-pub use location::{KeyLocation, OwnerHolds};
+pub use location::{KeyLocation, ReplicaContents};
+pub use placement::{BodyPlacement, ExtentPlacement};
 pub use settings::ObjectSettingsChange;
 
-pub(super) use bodies::{StoredBody, new_bytes};
+pub(super) use bodies::{StoredBody, extent_write_params};
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
-pub(super) use reclassing::Subject;
+pub(super) use transition::VersionTarget;

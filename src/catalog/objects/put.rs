@@ -6,20 +6,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::catalog::body::BodySource;
-use crate::catalog::checksum::apart;
+use crate::catalog::checksum::split_by_compatibility;
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{NewHead, PutReceipt};
-use crate::catalog::keys::object_row;
-use crate::catalog::quota_ledger::LetIn;
+use crate::catalog::object_record::{PutReceipt, RecordUpdate};
+use crate::catalog::quota_ledger::QuotaReservation;
 use crate::catalog::records::NewObject;
-use crate::catalog::rows::{LiveObject, ObjectRow};
+use crate::catalog::row_keys::object_row;
+use crate::catalog::rows::{ObjectRow, StoredObject};
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
-use crate::directory::BucketRecord;
-use crate::directory::settings::Amount;
 use crate::env::probe;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageAmount;
 use crate::replication::Level;
 use crate::types::{Key, UploadId};
 
@@ -43,24 +43,28 @@ impl Catalog {
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
         self.check_condition(bucket, &key, &condition, None).await?;
-        let announced = body.length();
-        let let_in = self.let_in(bucket, Amount::one(announced.unwrap_or(0))).await?;
+        let declared_length = body.length();
+        let reservation =
+            self.reserve_quota(bucket, StorageAmount::one(declared_length.unwrap_or(0))).await?;
         // Take the start time before storing any data, because replicas use it to reject records
         // whose data may have been garbage collected.
-        let begun = self.coordinator.site().now();
+        let started_at = self.coordinator.site().now();
         let class = object.class.unwrap_or(bucket.settings.class);
-        let bytes = self.new_bytes_of(class, bucket, &key, begun)?;
-        let drawn = object.encryption.clone();
+        let bytes = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
+        let original = object.encryption.clone();
         let mut stored = self.store_body(bytes, body, object.encryption).await?;
-        if let (Some(encryption), Some(drawn)) = (&mut stored.encryption, drawn) {
-            Box::pin(self.follow_rotation(bucket, &key, encryption, *drawn)).await;
+        if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
+            Box::pin(self.follow_rotation(bucket, &key, encryption, *original)).await;
         }
-        let rest = match announced {
+        let size_reservation = match declared_length {
             Some(_) => None,
-            None => Some(self.let_in(bucket, Amount { bytes: stored.size, objects: 0 }).await?),
+            None => Some(
+                self.reserve_quota(bucket, StorageAmount { bytes: stored.size, objects: 0 })
+                    .await?,
+            ),
         };
-        let (checksums, later_checksums) = apart(stored.checksums);
-        let live = LiveObject {
+        let (checksums, later_checksums) = split_by_compatibility(stored.checksums);
+        let live = StoredObject {
             size: stored.size,
             etag: stored.etag,
             headers: object.headers,
@@ -71,15 +75,16 @@ impl Catalog {
             upload: None,
             lock: object.lock,
             settings: object.settings,
-            first: None,
+            data_write: None,
             class,
             encryption: stored.encryption,
         };
-        self.check_kept(live.encryption.as_deref())?;
+        self.check_master_key_exists(live.encryption.as_deref())?;
         probe::crash_point("body stored, object record not written");
-        let new = NewHead { object: Some(live), inline: stored.inline, ..NewHead::default() };
-        let receipt = self.write_head(bucket, &key, new, condition, begun).await?;
-        rest.into_iter().chain([let_in]).for_each(LetIn::done);
+        let new =
+            RecordUpdate { object: Some(live), inline: stored.inline, ..RecordUpdate::default() };
+        let receipt = self.write_object_row(bucket, &key, new, condition, started_at).await?;
+        size_reservation.into_iter().chain([reservation]).for_each(QuotaReservation::done);
         Ok(receipt)
     }
 
@@ -98,44 +103,44 @@ impl Catalog {
         if bucket.level != Level::Strong {
             return Err(CatalogError::Unconditional { level: bucket.level });
         }
-        let judge = |standing: Option<&ObjectRow>| {
-            let object = standing.and_then(|row| row.object.as_ref());
+        let evaluate = |current: Option<&ObjectRow>| {
+            let object = current.and_then(|row| row.object.as_ref());
             let is_own = upload.is_some() && object.is_some_and(|object| object.upload == upload);
-            if is_own { Ok(()) } else { condition.judge(standing) }
+            if is_own { Ok(()) } else { condition.evaluate(current) }
         };
         let row = object_row(bucket, key);
         // The Paxos round makes the final decision. This check only saves the client from sending a
         // body in vain, so the local replica is sufficient when the condition holds there.
-        if let Some(own) = self.coordinator.own_copy(&row, usize::from(bucket.n)).await {
-            let own = own.record.as_ref().map(|record| decode_format(record)).transpose()?;
-            if judge(own.as_ref()).is_ok() {
+        if let Some(local) = self.coordinator.own_copy(&row, usize::from(bucket.n)).await {
+            let local = local.record.as_ref().map(|record| decode_format(record)).transpose()?;
+            if evaluate(local.as_ref()).is_ok() {
                 return Ok(());
             }
         }
-        judge(self.read_head(bucket, key).await?.row.as_ref())
+        evaluate(self.read_object_row(bucket, key).await?.row.as_ref())
     }
 
     /// Writes an object record or a tombstone if `condition` holds.
-    pub(super) async fn write_head(
+    pub(super) async fn write_object_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        new: NewHead,
+        new: RecordUpdate,
         condition: WriteCondition,
-        begun: HybridTime,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let is_always = condition.is_always();
         if is_always && !bucket.is_versioned() {
-            match self.write_head_blindly(bucket, key, &new, begun).await {
+            match self.overwrite_object_row(bucket, key, &new, started_at).await {
                 // The bucket has become versioned and nothing was written, so add a version below.
                 Err(CatalogError::BucketChanging) if self.has_become_versioned(bucket) => {}
                 written => return written,
             }
         }
-        let make = move |standing: Option<&ObjectRow>, _: &Bytes| {
-            condition.judge(standing).map(|()| new.clone())
+        let update = move |current: Option<&ObjectRow>, _: &Bytes| {
+            condition.evaluate(current).map(|()| new.clone())
         };
-        let written = self.change_head(bucket, key, Arc::new(make), begun).await;
+        let written = self.update_object(bucket, key, Arc::new(update), started_at).await;
         if is_always { written.map_err(CatalogError::without_condition) } else { written }
     }
 
@@ -144,19 +149,19 @@ impl Catalog {
     }
 
     /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.
-    pub(in crate::catalog) async fn write_head_blindly(
+    pub(in crate::catalog) async fn overwrite_object_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        new: &NewHead,
-        begun: HybridTime,
+        new: &RecordUpdate,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
-        let make = |bucket: &BucketRecord| ObjectRow {
+        let update = |bucket: &BucketRecord| ObjectRow {
             object: new.object.clone(),
-            ..ObjectRow::plain(bucket)
+            ..ObjectRow::last_write_wins(bucket)
         };
         let row = object_row(bucket, key);
-        let written = self.write_current(bucket, &row, make, &new.inline, begun).await;
+        let written = self.write_current(bucket, &row, update, &new.inline, started_at).await;
         PutReceipt::of(&written.map_err(CatalogError::without_condition)?, key)
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{NewHead, PutReceipt};
+use crate::catalog::object_record::{PutReceipt, RecordUpdate};
 use crate::catalog::records::ObjectSettings;
-use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow, VersionId};
+use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
-use crate::catalog::versions::ChangeObject;
-use crate::directory::BucketRecord;
+use crate::catalog::versions::UpdateObjectFn;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
 use crate::replication::Level;
 use crate::types::Key;
 
@@ -37,53 +37,53 @@ impl Catalog {
         version: Option<VersionId>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
-        let change = move |live: &LiveObject| {
-            Ok(LiveObject { settings: change(&live.settings)?, ..live.clone() })
+        let change = move |live: &StoredObject| {
+            Ok(StoredObject { settings: change(&live.settings)?, ..live.clone() })
         };
-        self.change_beside_bytes(bucket, key, version, Arc::new(change)).await
+        self.update_metadata(bucket, key, version, Arc::new(change)).await
     }
 
     /// Updates the metadata of an object or of one of its versions without changing its data.
-    pub(super) async fn change_beside_bytes(
+    pub(super) async fn update_metadata(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         version: Option<VersionId>,
-        change: Arc<ChangeObject>,
+        change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
-        match self.try_to_change(bucket, key, version, Arc::clone(&change)).await {
+        match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
             // The bucket may have become versioned, which requires a different update path.
             Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
-                let fresh = self.directory.refreshed(bucket).await?;
+                let fresh = self.directory.refresh_bucket(bucket).await?;
                 if fresh.level != Level::Strong {
                     return Err(CatalogError::BucketChanging);
                 }
-                self.try_to_change(&fresh, key, version, change).await
+                self.try_update_metadata(&fresh, key, version, change).await
             }
             changed => changed,
         }
     }
 
-    async fn try_to_change(
+    async fn try_update_metadata(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         version: Option<VersionId>,
-        change: Arc<ChangeObject>,
+        change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
-        let begun = self.coordinator.site().now();
+        let started_at = self.coordinator.site().now();
         if bucket.is_versioned() {
-            return self.change_version(bucket, key, version, change, begun).await;
+            return self.change_version(bucket, key, version, change, started_at).await;
         }
         if let Some(VersionId::Named(_)) = version {
             return Err(CatalogError::NoSuchVersion);
         }
-        let (shares, level) = (self.may_share_bytes(bucket), bucket.level);
-        let make = move |standing: Option<&ObjectRow>, inline: &Bytes| {
-            let row = standing.ok_or(CatalogError::NoSuchKey)?;
+        let (may_share, level) = (self.may_share_bytes(bucket), bucket.level);
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let row = current.ok_or(CatalogError::NoSuchKey)?;
             let live = row.object.as_ref().ok_or(CatalogError::NoSuchKey)?;
             let mut live = change(live)?;
-            if !shares && !matches!(live.body, BodyPlace::Inline { .. }) {
+            if !may_share && !matches!(live.body, BodyLocation::Inline { .. }) {
                 let reason = format!(
                     "cannot change the tags or ACL of an object of this size at consistency \
                      level {level}; set them when you write the object"
@@ -91,11 +91,11 @@ impl Catalog {
                 return Err(CatalogError::Refused { reason });
             }
             live.settings.written.get_or_insert(UnixMillis(row.written().millis()));
-            live.first = Some(row.first_write());
+            live.data_write = Some(row.original_write());
             let object = Some(live);
-            Ok(NewHead { object, inline: inline.clone(), ..NewHead::default() })
+            Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
-        self.change_in_place(bucket, key, Arc::new(make), begun).await
+        self.update_in_place(bucket, key, Arc::new(update), started_at).await
     }
 
     /// Replaces an object's headers and settings without rewriting its data, as in a copy onto
@@ -111,15 +111,15 @@ impl Catalog {
         headers: Vec<(String, String)>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
-        let replace = move |standing: Option<&ObjectRow>, inline: &Bytes| {
-            let row = standing.ok_or(CatalogError::NoSuchKey)?;
+        let replace = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let row = current.ok_or(CatalogError::NoSuchKey)?;
             let live = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
             let (headers, settings) = (headers.clone(), change(&live.settings)?);
-            let first = Some(row.first_write());
-            let object = Some(LiveObject { headers, settings, first, ..live });
-            Ok(NewHead { object, inline: inline.clone(), ..NewHead::default() })
+            let first = Some(row.original_write());
+            let object = Some(StoredObject { headers, settings, data_write: first, ..live });
+            Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
-        self.change_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
+        self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
     }
 
     /// Returns whether two writes of one key may reference the same extents. They may not in a
@@ -127,7 +127,8 @@ impl Catalog {
     /// bucket, which retains both writes.
     #[must_use]
     pub fn may_share_bytes(&self, bucket: &BucketRecord) -> bool {
-        let usual = self.directory.bucket_by_id(bucket.id).map_or(bucket.level, |now| now.level);
-        !usual.is_sloppy() && !bucket.level.is_sloppy() && !bucket.is_versioned()
+        let bucket_level =
+            self.directory.bucket_by_id(bucket.id).map_or(bucket.level, |now| now.level);
+        !bucket_level.is_sloppy() && !bucket.level.is_sloppy() && !bucket.is_versioned()
     }
 }

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::catalog::backlog::Written;
-use crate::catalog::remote::{CatalogReply, CatalogRequest};
+use crate::catalog::messages::{CatalogReply, CatalogRequest};
+use crate::catalog::reencode_backlog::WrittenForm;
 use crate::catalog::service::Catalog;
-use crate::directory::settings::{Amount, StorageClass};
-use crate::directory::{BucketRecord, ask, shards};
 use crate::membership::Liveness;
+use crate::registry::settings::{StorageAmount, StorageClass};
+use crate::registry::{BucketRecord, call_peer, shards};
 use crate::replication::ReplicaSet;
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::{Code, NodeId, ReencodingProgress};
@@ -46,8 +46,8 @@ impl Catalog {
     /// such nodes. Differing liveness views therefore never leave a shard unchecked.
     pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
         let is_own = |shard: &Bytes| {
-            let keepers = ReplicaSet::of(layout, layout.partition_of(shard));
-            let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
+            let replica_set = ReplicaSet::of(layout, layout.partition_of(shard));
+            let replicas = replica_set.owners(usize::from(bucket.n)).iter().copied();
             let up = replicas.filter(|node| self.is_node_up(*node));
             up.min_by_key(|node| layout.course().lost.contains(node))
                 == Some(self.coordinator.site().node)
@@ -61,7 +61,8 @@ impl Catalog {
         let blocks_plan = shrinking_plan(layout).is_some_and(|plan| !self.is_cleared(layout, plan));
         let (left, done) = (self.backlog.census(None).pending(), *self.backlog.done.lock());
         let shards = self.backlog.shards.lock();
-        let waits: BTreeSet<&String> = shards.values().filter_map(|it| it.wait.as_ref()).collect();
+        let waits: BTreeSet<&String> =
+            shards.values().filter_map(|it| it.wait_reason.as_ref()).collect();
         ReencodingProgress {
             objects_left: left.objects,
             bytes_left: left.bytes,
@@ -76,16 +77,16 @@ impl Catalog {
     /// Returns whether all of this node's shards are free of extents that are too wide for `plan`.
     fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
         let nodes = layout.target().storage_nodes();
-        let is_wide = |written: &Written| match written {
-            Written::Extent(_, form) => form.code.is_some_and(|code| code.fragments() > nodes),
-            Written::Part(code) => code.fragments() > nodes,
-            Written::Manifest(_) => false,
+        let is_wide = |written: &WrittenForm| match written {
+            WrittenForm::Extent(_, form) => form.code.is_some_and(|code| code.fragments() > nodes),
+            WrittenForm::Part(code) => code.fragments() > nodes,
+            WrittenForm::Manifest(_) => false,
         };
         let is_clear = |shard: Bytes| {
-            let has_news =
+            let has_new_wide_extent =
                 self.backlog.written.lock().get(&shard).is_some_and(|it| it.iter().any(is_wide));
             let cleared_for = self.backlog.shards.lock().get(&shard).and_then(|it| it.cleared_for);
-            !has_news && cleared_for == Some(plan)
+            !has_new_wide_extent && cleared_for == Some(plan)
         };
         let buckets = self.directory.buckets();
         let affected = buckets.iter().filter(|bucket| may_be_too_wide(layout, bucket));
@@ -94,21 +95,21 @@ impl Catalog {
     }
 
     /// Returns how much of `bucket` remains to be re-encoded, according to the nodes that respond.
-    pub async fn reencoding_left(&self, bucket: &BucketRecord) -> Amount {
+    pub async fn reencoding_left(&self, bucket: &BucketRecord) -> StorageAmount {
         let mut left = self.backlog.census(Some(bucket.id)).pending();
         let Ok(layout) = self.coordinator.layout() else { return left };
         let mut nodes = BTreeSet::new();
         for shard in shards(bucket) {
-            let keepers = ReplicaSet::of(&layout, layout.partition_of(&shard));
-            let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
+            let replica_set = ReplicaSet::of(&layout, layout.partition_of(&shard));
+            let replicas = replica_set.owners(usize::from(bucket.n)).iter().copied();
             nodes.extend(replicas.filter(|node| self.is_node_up(*node)));
         }
         nodes.remove(&self.coordinator.site().node);
         let request = CatalogRequest::Reencoding { bucket: bucket.id };
-        let asked = nodes.into_iter().map(|node| ask(&self.coordinator, node, &request));
-        for reply in join_all(asked).await {
-            if let Ok(CatalogReply::Reencoding { left: there }) = reply {
-                left += there;
+        let queries = nodes.into_iter().map(|node| call_peer(&self.coordinator, node, &request));
+        for reply in join_all(queries).await {
+            if let Ok(CatalogReply::Reencoding { left: remote }) = reply {
+                left += remote;
             }
         }
         left
@@ -135,7 +136,7 @@ impl Catalog {
         }
         let mut notes = Vec::new();
         for ((code, destination), buckets) in affected {
-            let stored = format!("objects stored as {code} (in {})", some_of(&buckets));
+            let stored = format!("objects stored as {code} (in {})", summarize_buckets(&buckets));
             let destination = destination.map_or_else(
                 || "replicas, which take more space".to_owned(),
                 |code| code.to_string(),
@@ -161,7 +162,7 @@ impl Catalog {
     }
 }
 
-fn some_of(buckets: &[String]) -> String {
+fn summarize_buckets(buckets: &[String]) -> String {
     let named = buckets[..buckets.len().min(BUCKETS_NAMED)].join(", ");
     match buckets.len().saturating_sub(BUCKETS_NAMED) {
         0 => named,

@@ -3,27 +3,27 @@
 
 use std::time::Duration;
 
-use crate::blob::{ExtentRef, NewBytes};
+use crate::blob::{BlobWriteParams, ExtentRef};
 use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::object_row;
-use crate::catalog::objects::{Subject, new_bytes};
-use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow, UploadKind, UploadRow};
+use crate::catalog::objects::{VersionTarget, extent_write_params};
+use crate::catalog::row_keys::object_row;
+use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow};
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
-use crate::directory::settings::Amount;
 use crate::env::{deadline_in, probe};
+use crate::registry::settings::StorageAmount;
 use crate::replication::{Level, Outcome, ReadDetail, Record, RowKey};
 use crate::types::ByteCount;
 
-use super::scan::{Body, Holder, Shard};
+use super::scan::{BodyRecord, ScannedBody, Shard};
 
 /// How long extents are copied before the record is updated. It bounds the work that a crash wastes.
 const BATCH_MAX: Duration = Duration::from_secs(10);
 
 /// The rewrites that the current cluster state permits.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Permit {
+pub(super) struct RewritePermit {
     /// The least urgent mismatch that may be rewritten.
     pub(super) least: Mismatch,
     /// The maximum number of fragments for which enough nodes are up.
@@ -32,9 +32,9 @@ pub(super) struct Permit {
 
 /// The result of one batch.
 #[derive(Debug, Default)]
-pub(super) struct Rewritten {
+pub(super) struct RewriteResult {
     /// The bytes copied in the batch. The object count is one if the body is finished.
-    pub(super) amount: Amount,
+    pub(super) amount: StorageAmount,
     /// Whether the body has more extents that can be rewritten immediately.
     pub(super) has_more: bool,
 }
@@ -45,20 +45,23 @@ impl Catalog {
     pub(super) async fn rewrite_body(
         &self,
         shard: Shard<'_>,
-        listed: &Body,
-        permit: Permit,
-    ) -> Result<Rewritten, CatalogError> {
+        listed: &ScannedBody,
+        permit: RewritePermit,
+    ) -> Result<RewriteResult, CatalogError> {
         // Take the start time before storing any data, because replicas use it to reject records
         // whose extents may have been garbage collected.
-        let begun = self.coordinator.site().start_time();
+        let started_at = self.coordinator.site().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
-            matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
-                && !matches!(body.holder, Holder::Completion)
+            matches!(body.place, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
+                && !matches!(body.holder, BodyRecord::Completion)
         });
-        let Some(body) = body else { return Ok(Rewritten::default()) };
+        let Some(body) = body else { return Ok(RewriteResult::default()) };
         // Do not use fallback nodes, because every replica must hold the copy before the original
         // is released.
-        let bytes = NewBytes { level: Level::Strict, ..new_bytes(shard.bucket, &body.key, begun) };
+        let bytes = BlobWriteParams {
+            level: Level::Strict,
+            ..extent_write_params(shard.bucket, &body.key, started_at)
+        };
         let mut extents = self.extents_of(shard.bucket, &body.place).await?;
         let rewritten = self.copy_batch(shard, (&body, &bytes), &mut extents, permit).await?;
         if rewritten.amount.bytes == 0 {
@@ -66,7 +69,7 @@ impl Catalog {
         }
         let place = self.place(bytes, extents).await?;
         probe::crash_point("body re-encoded, record not changed");
-        match self.replace_body(shard, &body, place, begun).await {
+        match self.replace_body(shard, &body, place, started_at).await {
             Ok(()) => {
                 probe::sometimes("a body is re-encoded");
                 Ok(rewritten)
@@ -76,7 +79,7 @@ impl Catalog {
                 | CatalogError::NoSuchKey
                 | CatalogError::NoSuchVersion
                 | CatalogError::DeleteMarker { .. },
-            ) => Ok(Rewritten::default()),
+            ) => Ok(RewriteResult::default()),
             Err(error) => Err(error),
         }
     }
@@ -86,24 +89,27 @@ impl Catalog {
     async fn copy_batch(
         &self,
         shard: Shard<'_>,
-        (body, bytes): (&Body, &NewBytes),
+        (body, bytes): (&ScannedBody, &BlobWriteParams),
         extents: &mut [ExtentRef],
-        permit: Permit,
-    ) -> Result<Rewritten, CatalogError> {
+        permit: RewritePermit,
+    ) -> Result<RewriteResult, CatalogError> {
         let clock = &*self.coordinator.site().clock;
-        let until = deadline_in(clock, BATCH_MAX);
+        let deadline = deadline_in(clock, BATCH_MAX);
         let (mut copied, mut failure) = (0, None);
         for extent in extents {
             let form = ExtentForm::of(extent);
-            let mismatch = shard.policy.judge(body.class, form);
+            let mismatch = shard.policy.classify(body.class, form);
             let Some(mismatch) = mismatch.filter(|it| *it >= permit.least) else { continue };
-            if copied > 0 && clock.monotonic() >= until {
-                let amount = Amount { bytes: copied, objects: 0 };
-                return Ok(Rewritten { amount, has_more: true });
+            if copied > 0 && clock.monotonic() >= deadline {
+                let amount = StorageAmount { bytes: copied, objects: 0 };
+                return Ok(RewriteResult { amount, has_more: true });
             }
             let code = shard.policy.destination(body.class, form);
             let code = code.filter(|code| code.fragments() <= permit.width);
-            match self.copy_paced(NewBytes { code, ..bytes.clone() }, *extent, mismatch).await {
+            match self
+                .copy_paced(BlobWriteParams { code, ..bytes.clone() }, *extent, mismatch)
+                .await
+            {
                 Ok(copy) => {
                     copied += copy.length;
                     *extent = copy;
@@ -121,7 +127,10 @@ impl Catalog {
             Some(error) if copied == 0 => Err(error),
             failure => {
                 let objects = u64::from(failure.is_none() && copied > 0);
-                Ok(Rewritten { amount: Amount { bytes: copied, objects }, has_more: false })
+                Ok(RewriteResult {
+                    amount: StorageAmount { bytes: copied, objects },
+                    has_more: false,
+                })
             }
         }
     }
@@ -129,7 +138,7 @@ impl Catalog {
     /// Copies one extent, then pauses to leave disk and network capacity for clients.
     async fn copy_paced(
         &self,
-        bytes: NewBytes,
+        bytes: BlobWriteParams,
         extent: ExtentRef,
         mismatch: Mismatch,
     ) -> Result<ExtentRef, CatalogError> {
@@ -152,27 +161,32 @@ impl Catalog {
     async fn replace_body(
         &self,
         shard: Shard<'_>,
-        body: &Body,
-        place: BodyPlace,
-        begun: HybridTime,
+        body: &ScannedBody,
+        place: BodyLocation,
+        started_at: HybridTime,
     ) -> Result<(), CatalogError> {
         let (bucket, key, before) = (shard.bucket, &body.key, body.place.clone());
         match &body.holder {
-            Holder::Completion => Err(CatalogError::ConditionFailed),
-            Holder::Part(row) => {
-                self.revise_body(shard, row, body_of_part, (before, place), begun).await
+            BodyRecord::Completion => Err(CatalogError::ConditionFailed),
+            BodyRecord::Part(row) => {
+                self.revise_body(shard, row, body_of_part, (before, place), started_at).await
             }
-            Holder::Object(id) if bucket.level == Level::Strong => {
-                let change = move |live: &LiveObject| match live.body == before {
-                    true => Ok(LiveObject { body: place.clone(), ..live.clone() }),
+            BodyRecord::Object(id) if bucket.level == Level::Strong => {
+                let change = move |live: &StoredObject| match live.body == before {
+                    true => Ok(StoredObject { body: place.clone(), ..live.clone() }),
                     false => Err(CatalogError::ConditionFailed),
                 };
                 let version = bucket.is_versioned().then_some(*id);
-                self.rename_bytes(Subject { bucket, key, version }, change, begun).await
+                self.update_body_reference(
+                    VersionTarget { bucket, key, version },
+                    change,
+                    started_at,
+                )
+                .await
             }
-            Holder::Object(_) => {
+            BodyRecord::Object(_) => {
                 let row = object_row(bucket, key);
-                self.revise_body(shard, &row, body_of_object, (before, place), begun).await
+                self.revise_body(shard, &row, body_of_object, (before, place), started_at).await
             }
         }
     }
@@ -182,25 +196,25 @@ impl Catalog {
         &self,
         shard: Shard<'_>,
         row: &RowKey,
-        body_of: fn(&mut R) -> Option<&mut BodyPlace>,
-        (before, after): (BodyPlace, BodyPlace),
-        begun: HybridTime,
+        body_of: fn(&mut R) -> Option<&mut BodyLocation>,
+        (before, after): (BodyLocation, BodyLocation),
+        started_at: HybridTime,
     ) -> Result<(), CatalogError> {
         let read = self.read::<R>(row, shard.copies(), ReadDetail::Record).await?;
         let mut record = read.row.ok_or(CatalogError::ConditionFailed)?;
         let body = body_of(&mut record).filter(|body| **body == before);
         *body.ok_or(CatalogError::ConditionFailed)? = after;
-        Ok(self.coordinator.revise(row, shard.copies().n, record, begun).await?)
+        Ok(self.coordinator.revise(row, shard.copies().n, record, started_at).await?)
     }
 }
 
-fn body_of_object(row: &mut ObjectRow) -> Option<&mut BodyPlace> {
+fn body_of_object(row: &mut ObjectRow) -> Option<&mut BodyLocation> {
     row.object.as_mut().map(|object| &mut object.body)
 }
 
-const fn body_of_part(row: &mut UploadRow) -> Option<&mut BodyPlace> {
+const fn body_of_part(row: &mut UploadRow) -> Option<&mut BodyLocation> {
     match &mut row.kind {
         UploadKind::Part { body, .. } => Some(body),
-        UploadKind::Upload { .. } | UploadKind::Gone => None,
+        UploadKind::Upload { .. } | UploadKind::Tombstone => None,
     }
 }

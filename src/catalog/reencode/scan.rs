@@ -7,15 +7,15 @@ use bytes::Bytes;
 use crate::blob::{Availability, ExtentRef, RoutedExtent, Share};
 use crate::catalog::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::{object_row, upload_part_of, upload_row};
+use crate::catalog::row_keys::{object_row, parse_upload_or_part_key, upload_row};
 use crate::catalog::rows::{
-    BodyPlace, Lineup, ObjectRow, UploadKind, UploadRow, UploadState, VersionId, VersionRow,
-    version_of,
+    BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionId, VersionRow,
+    VersionState, parse_version_key,
 };
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::codec::decode_format;
-use crate::directory::BucketRecord;
-use crate::directory::settings::StorageClass;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageClass;
 use crate::replication::{
     Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
@@ -23,7 +23,7 @@ use crate::ring::Reassignment;
 use crate::types::{Key, UploadId};
 
 /// The number of records per page.
-const PAGE: usize = 256;
+const PAGE_ROWS: usize = 256;
 
 /// The position of a pass over a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Cursor {
 
 /// The record that references a body.
 #[derive(Clone, Debug)]
-pub(super) enum Holder {
+pub(super) enum BodyRecord {
     /// An object or one of its versions.
     Object(VersionId),
     /// The part in this row.
@@ -63,13 +63,13 @@ pub(super) enum Holder {
 
 /// A body that a scan found.
 #[derive(Clone, Debug)]
-pub(super) struct Body {
+pub(super) struct ScannedBody {
     /// The position of the body's record.
     pub(super) cursor: Cursor,
     pub(super) key: Key,
-    pub(super) holder: Holder,
+    pub(super) holder: BodyRecord,
     pub(super) class: StorageClass,
-    pub(super) place: BodyPlace,
+    pub(super) place: BodyLocation,
 }
 
 /// One index shard and the parameters for reading it.
@@ -82,13 +82,13 @@ pub(super) struct Shard<'a> {
 }
 
 impl Shard<'_> {
-    pub(super) fn copies(&self) -> Copies {
-        Copies { level: self.level, ..Copies::of(self.bucket) }
+    pub(super) fn copies(&self) -> ReplicationParams {
+        ReplicationParams { level: self.level, ..ReplicationParams::of(self.bucket) }
     }
 
     /// Returns whether a body may differ from its class, without reading its manifest.
-    fn may_differ(&self, body: &Body) -> bool {
-        matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
+    fn may_differ(&self, body: &ScannedBody) -> bool {
+        matches!(body.place, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
             && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
     }
 }
@@ -104,20 +104,22 @@ fn malformed(table: &str) -> CatalogError {
     CatalogError::Internal { reason: format!("a key in the {table} table is malformed") }
 }
 
-fn body_of_object(cursor: Cursor, record: &[u8]) -> Result<Option<Body>, CatalogError> {
+fn body_of_object(cursor: Cursor, record: &[u8]) -> Result<Option<ScannedBody>, CatalogError> {
     let row = decode_format::<ObjectRow>(record)?;
-    let (Some(lineup), Some(object)) = (Lineup::of(&row), row.object) else { return Ok(None) };
-    let (key, holder) = (key_of(cursor.from.clone())?, Holder::Object(lineup.id()));
-    Ok(Some(Body { cursor, key, holder, class: object.class, place: object.body }))
+    let (Some(lineup), Some(object)) = (VersionState::of(&row), row.object) else {
+        return Ok(None);
+    };
+    let (key, holder) = (key_of(cursor.from.clone())?, BodyRecord::Object(lineup.id()));
+    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, place: object.body }))
 }
 
-fn body_of_version(cursor: Cursor, record: &[u8]) -> Result<Option<Body>, CatalogError> {
-    let Some(kept) = decode_format::<VersionRow>(record)?.kept else { return Ok(None) };
-    let Some(object) = kept.object else { return Ok(None) };
-    let (key, name) = version_of(&cursor.from).ok_or_else(|| malformed("versions"))?;
-    let id = if kept.is_null { VersionId::Null } else { VersionId::Named(name) };
-    let (key, holder) = (key_of(key)?, Holder::Object(id));
-    Ok(Some(Body { cursor, key, holder, class: object.class, place: object.body }))
+fn body_of_version(cursor: Cursor, record: &[u8]) -> Result<Option<ScannedBody>, CatalogError> {
+    let Some(stored) = decode_format::<VersionRow>(record)?.stored else { return Ok(None) };
+    let Some(object) = stored.object else { return Ok(None) };
+    let (key, name) = parse_version_key(&cursor.from).ok_or_else(|| malformed("versions"))?;
+    let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
+    let (key, holder) = (key_of(key)?, BodyRecord::Object(id));
+    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, place: object.body }))
 }
 
 impl Catalog {
@@ -127,7 +129,7 @@ impl Catalog {
         &self,
         shard: Shard<'_>,
         cursor: &Cursor,
-    ) -> Result<(Vec<Body>, Option<Cursor>), CatalogError> {
+    ) -> Result<(Vec<ScannedBody>, Option<Cursor>), CatalogError> {
         let table = cursor.table;
         let query = ScanQuery {
             table,
@@ -135,7 +137,7 @@ impl Catalog {
             prefix: Bytes::new(),
             delimiter: None,
             from: cursor.from.clone(),
-            max: PAGE,
+            max: PAGE_ROWS,
             n: usize::from(shard.bucket.n),
             level: shard.level,
             shown: ScanVisibility::Ordinary,
@@ -162,24 +164,25 @@ impl Catalog {
         cursor: Cursor,
         record: &[u8],
         known: &mut KnownUpload,
-    ) -> Result<Option<Body>, CatalogError> {
-        let (key, upload) = upload_part_of(&cursor.from).ok_or_else(|| malformed("uploads"))?;
+    ) -> Result<Option<ScannedBody>, CatalogError> {
+        let (key, upload) =
+            parse_upload_or_part_key(&cursor.from).ok_or_else(|| malformed("uploads"))?;
         let key = key_of(key)?;
         let place = match decode_format::<UploadRow>(record)?.kind {
             UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
-                let (holder, class, place) = (Holder::Completion, head.class, head.body);
-                return Ok(Some(Body { cursor, key, holder, class, place }));
+                let (holder, class, place) = (BodyRecord::Completion, head.class, head.body);
+                return Ok(Some(ScannedBody { cursor, key, holder, class, place }));
             }
-            UploadKind::Upload { .. } | UploadKind::Gone => return Ok(None),
+            UploadKind::Upload { .. } | UploadKind::Tombstone => return Ok(None),
             UploadKind::Part { body, .. } => body,
         };
         if known.is_none_or(|(id, _)| id != upload) {
             *known = Some((upload, self.class_of_parts(shard, &key, upload).await?));
         }
         let (routing, sort) = (shard.routing.clone(), cursor.from.clone());
-        let holder = Holder::Part(RowKey { table: TableId::Uploads, routing, sort });
+        let holder = BodyRecord::Part(RowKey { table: TableId::Uploads, routing, sort });
         let class = known.and_then(|(_, class)| class);
-        Ok(class.map(|class| Body { cursor, key, holder, class, place }))
+        Ok(class.map(|class| ScannedBody { cursor, key, holder, class, place }))
     }
 
     /// Returns the class of an upload, or `None` if the upload is closed and its parts are garbage.
@@ -205,41 +208,41 @@ impl Catalog {
     pub(super) async fn reread(
         &self,
         shard: Shard<'_>,
-        body: &Body,
-    ) -> Result<Option<Body>, CatalogError> {
+        body: &ScannedBody,
+    ) -> Result<Option<ScannedBody>, CatalogError> {
         let (bucket, key) = (shard.bucket, &body.key);
         let found = match &body.holder {
-            Holder::Completion => Some((body.class, body.place.clone())),
-            Holder::Part(row) => {
+            BodyRecord::Completion => Some((body.class, body.place.clone())),
+            BodyRecord::Part(row) => {
                 let read = self.read::<UploadRow>(row, shard.copies(), ReadDetail::Record).await?;
                 match read.row.map(|row| row.kind) {
                     Some(UploadKind::Part { body: place, .. }) => Some((body.class, place)),
                     _ => None,
                 }
             }
-            Holder::Object(id) if bucket.is_versioned() => {
+            BodyRecord::Object(id) if bucket.is_versioned() => {
                 match self.find_version(bucket, key, Some(*id), ReadDetail::Record).await {
                     Ok(found) => Some((found.object.class, found.object.body)),
                     Err(CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. }) => None,
                     Err(error) => return Err(error),
                 }
             }
-            Holder::Object(_) => {
+            BodyRecord::Object(_) => {
                 let row = object_row(bucket, key);
                 let read = self.read::<ObjectRow>(&row, shard.copies(), ReadDetail::Record).await?;
                 read.row.and_then(|row| row.object).map(|object| (object.class, object.body))
             }
         };
-        Ok(found.map(|(class, place)| Body { class, place, ..body.clone() }))
+        Ok(found.map(|(class, place)| ScannedBody { class, place, ..body.clone() }))
     }
 
     /// Returns the extents of `body` that differ from its class.
     pub(super) async fn mismatches(
         &self,
         shard: Shard<'_>,
-        body: &Body,
+        body: &ScannedBody,
     ) -> Result<Vec<(Mismatch, ExtentRef)>, CatalogError> {
-        let found = self.judge_extents(shard, body).await;
+        let found = self.classify_extents(shard, body).await;
         let is_fine = found.as_ref().is_ok_and(Vec::is_empty);
         if is_fine || body.cursor.table != TableId::Versions {
             return found;
@@ -247,15 +250,15 @@ impl Catalog {
         // An interrupted PUT leaves a stale copy of the current version in this table, and rewrites
         // never update that copy.
         match self.reread(shard, body).await? {
-            Some(body) => self.judge_extents(shard, &body).await,
+            Some(body) => self.classify_extents(shard, &body).await,
             None => Ok(Vec::new()),
         }
     }
 
-    async fn judge_extents(
+    async fn classify_extents(
         &self,
         shard: Shard<'_>,
-        body: &Body,
+        body: &ScannedBody,
     ) -> Result<Vec<(Mismatch, ExtentRef)>, CatalogError> {
         if !shard.may_differ(body) {
             return Ok(Vec::new());
@@ -271,14 +274,15 @@ impl Catalog {
             });
             may_be_in_transition
                 && extent.code.is_some()
-                && targets.any(|class| shard.policy.judge(class, ExtentForm::of(extent)).is_none())
+                && targets
+                    .any(|class| shard.policy.classify(class, ExtentForm::of(extent)).is_none())
         };
-        let judge = |extent: ExtentRef| {
-            let mismatch = shard.policy.judge(body.class, ExtentForm::of(&extent))?;
+        let classify = |extent: ExtentRef| {
+            let mismatch = shard.policy.classify(body.class, ExtentForm::of(&extent))?;
             (mismatch != Mismatch::Outdated || !is_transitioned(&extent))
                 .then_some((mismatch, extent))
         };
-        Ok(extents.into_iter().filter_map(judge).collect())
+        Ok(extents.into_iter().filter_map(classify).collect())
     }
 
     /// Returns whether all nodes that are not declared lost confirm that too few fragments of

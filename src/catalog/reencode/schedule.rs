@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use crate::catalog::backlog::{Census, ShardStatus};
 use crate::catalog::encoding_policy::Mismatch;
+use crate::catalog::reencode_backlog::{MismatchCounts, ShardStatus};
 use crate::env::Monotonic;
 use crate::ring::LayoutVersion;
 
 use super::scan::Cursor;
 
 /// The interval at which a shard without mismatches is recounted, in case a write went unnoticed.
-const RECOUNT: Duration = Duration::from_secs(24 * 3600);
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The pause after a count is `REST_FACTOR` times the count's duration, and at least `REST_MIN`.
 const REST_MIN: Duration = Duration::from_secs(5);
@@ -35,9 +35,9 @@ pub(super) enum PassKind {
 pub(super) struct Pass {
     pub(super) kind: PassKind,
     pub(super) cursor: Cursor,
-    pub(super) begun: Monotonic,
+    pub(super) started_at: Monotonic,
     /// The mismatches that a count has found so far.
-    pub(super) found: Census,
+    pub(super) found: MismatchCounts,
     /// Whether a rewrite has changed any body so far.
     pub(super) has_rewritten: bool,
     /// The last failure of a single body.
@@ -84,7 +84,7 @@ impl Schedule {
     }
 
     /// Records the arrival of a record with `mismatch`.
-    pub(super) fn note_written(&mut self, mismatch: Mismatch, now: Monotonic) {
+    pub(super) fn record_write(&mut self, mismatch: Mismatch, now: Monotonic) {
         self.is_dirty = true;
         if mismatch == Mismatch::TooWide {
             self.status.cleared_for = None;
@@ -120,16 +120,16 @@ impl Schedule {
             None => {}
         }
         self.is_dirty &= kind != PassKind::Count;
-        let (cursor, found) = (Cursor::start(), Census::default());
-        Pass { kind, cursor, begun: now, found, has_rewritten: false, failure: None }
+        let (cursor, found) = (Cursor::start(), MismatchCounts::default());
+        Pass { kind, cursor, started_at: now, found, has_rewritten: false, failure: None }
     }
 
     /// Records a failure and backs off.
     pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
-        let most = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
-        self.retry_at = now + BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(most);
+        let limit = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
+        self.retry_at = now + BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(limit);
         self.failures = self.failures.saturating_add(1);
-        self.status.wait = failure;
+        self.status.wait_reason = failure;
     }
 
     /// Ends the backoff after a node has come back up.
@@ -152,7 +152,7 @@ impl Schedule {
         if pass.failure.is_some() || (pass.kind == PassKind::Rewrite && !is_success) {
             self.fail(pass.failure, now);
         } else if is_success {
-            (self.failures, self.status.wait) = (0, None);
+            (self.failures, self.status.wait_reason) = (0, None);
         }
     }
 
@@ -160,12 +160,12 @@ impl Schedule {
     fn end_count(&mut self, pass: &Pass, now: Monotonic) -> bool {
         let is_complete = pass.failure.is_none();
         let is_narrow = is_complete && pass.found.of(Mismatch::TooWide).objects == 0;
-        let is_settled = pass.begun >= self.settled_at;
+        let is_settled = pass.started_at >= self.settled_at;
         self.status.cleared_for = self.plan.filter(|_| is_narrow && is_settled);
-        self.rested_at = now + now.since(pass.begun).saturating_mul(REST_FACTOR).max(REST_MIN);
+        self.rested_at = now + now.since(pass.started_at).saturating_mul(REST_FACTOR).max(REST_MIN);
         self.count_at = match self.plan {
             Some(_) if is_narrow && !is_settled => self.settled_at,
-            _ if is_complete && pass.found.0.is_empty() => now + RECOUNT,
+            _ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
             // Recount soon, so that the health warning clears if clients delete the remaining
             // objects.
             _ => self.rested_at,
@@ -180,8 +180,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{LayoutVersion, Mismatch, Monotonic, PassKind, Schedule};
-    use crate::directory::settings::Amount;
     use crate::env::{Clock, OsClock};
+    use crate::registry::settings::StorageAmount;
 
     const PLAN: Option<LayoutVersion> = Some(LayoutVersion(5));
     const SETTLE: Duration = Duration::from_secs(20);
@@ -190,7 +190,7 @@ mod tests {
     fn count(schedule: &mut Schedule, now: Monotonic, found: Option<Mismatch>) {
         assert_eq!(schedule.due(now, ANY), Some(PassKind::Count));
         let mut pass = schedule.take_pass(PassKind::Count, now);
-        found.into_iter().for_each(|mismatch| pass.found.add(mismatch, Amount::one(1)));
+        found.into_iter().for_each(|mismatch| pass.found.add(mismatch, StorageAmount::one(1)));
         schedule.end(pass, now);
     }
 
@@ -218,7 +218,7 @@ mod tests {
         let pass = schedule.take_pass(PassKind::Count, start + SETTLE);
         let later = start + 2 * SETTLE;
 
-        schedule.note_written(Mismatch::TooWide, later);
+        schedule.record_write(Mismatch::TooWide, later);
         schedule.end(pass, later);
 
         assert_eq!(schedule.status.cleared_for, None);
@@ -233,7 +233,7 @@ mod tests {
         let later = start + Duration::from_secs(3600);
         assert_eq!(schedule.due(later, ANY), None);
 
-        schedule.note_written(Mismatch::Outdated, later);
+        schedule.record_write(Mismatch::Outdated, later);
 
         assert_eq!(schedule.due(later, ANY), Some(PassKind::Count));
     }

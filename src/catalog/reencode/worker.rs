@@ -9,21 +9,21 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
-use crate::catalog::backlog::Written;
 use crate::catalog::encoding_policy::{EncodingPolicy, Mismatch};
 use crate::catalog::error::CatalogError;
+use crate::catalog::reencode_backlog::WrittenForm;
 use crate::catalog::service::Catalog;
-use crate::directory::BucketRecord;
-use crate::directory::settings::Amount;
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageAmount;
 use crate::replication::{Level, Repair, ReplicaSet};
 use crate::ring::{LIST_LENGTH_MAX, Layout};
 use crate::types::NodeId;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
-use super::rewrite::Permit;
-use super::scan::{Body, Cursor, Holder, Shard};
+use super::rewrite::RewritePermit;
+use super::scan::{BodyRecord, Cursor, ScannedBody, Shard};
 use super::schedule::{Pass, PassKind, Schedule};
 
 static OBJECTS: LazyLock<IntCounter> = LazyLock::new(|| {
@@ -57,7 +57,7 @@ static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
 
 /// The interval at which the worker reviews its shards. Reviews take at most `1 / REVIEW_FACTOR` of
 /// the time.
-const REVIEW_EVERY: Duration = Duration::from_secs(1);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const REVIEW_FACTOR: u32 = 200;
 
 /// The time after which a step starts no further body.
@@ -78,7 +78,7 @@ const PARTITIONS_PER_USABLE: usize = 3;
 const FAILURES_STUCK: u32 = 3;
 
 /// A shard for which this node is responsible.
-struct Task {
+struct ShardTask {
     bucket: Arc<BucketRecord>,
     policy: Arc<EncodingPolicy>,
     schedule: Schedule,
@@ -98,7 +98,7 @@ struct Conditions {
 impl Conditions {
     /// Returns the least urgent mismatch that may be rewritten in a shard, and the reason why the
     /// others must wait.
-    fn least(&self, task: &Task) -> (Option<Mismatch>, Option<&'static str>) {
+    fn least(&self, task: &ShardTask) -> (Option<Mismatch>, Option<&'static str>) {
         let needed = task.policy.widest().unwrap_or(0).max(usize::from(task.bucket.n));
         if self.halt.is_some() {
             (None, self.halt)
@@ -115,7 +115,7 @@ impl Conditions {
 struct Reencoder {
     catalog: Catalog,
     repair: Arc<Repair>,
-    tasks: BTreeMap<Bytes, Task>,
+    tasks: BTreeMap<Bytes, ShardTask>,
     conditions: Conditions,
     review_at: Monotonic,
     /// The gossip facts that were published last.
@@ -138,7 +138,7 @@ impl Catalog {
         LazyLock::force(&OBJECTS);
         LazyLock::force(&FAILURES);
         let step: Step<Reencoder> = |reencoder| reencoder.step().map(Some).boxed();
-        Worker::new("reencoding", NextStep::after(REVIEW_EVERY), state, step)
+        Worker::new("reencoding", NextStep::after(REVIEW_INTERVAL), state, step)
             .counting("bytes", || BYTES.get())
     }
 }
@@ -150,7 +150,7 @@ impl Reencoder {
 
     async fn step(&mut self) -> NextStep {
         let Ok(layout) = self.catalog.coordinator.layout() else {
-            return NextStep::after(REVIEW_EVERY);
+            return NextStep::after(REVIEW_INTERVAL);
         };
         if self.now() >= self.review_at {
             self.review(&layout).await;
@@ -175,7 +175,7 @@ impl Reencoder {
         let is_routine = kind == PassKind::Count && task.schedule.plan.is_none();
         let rest = if is_routine { now.since(started).min(PAGE_REST_MAX) } else { Duration::ZERO };
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
-        self.share(&routing, &task);
+        self.publish_status(&routing, &task);
         self.tasks.insert(routing, task);
         NextStep::after(rest + Duration::from_millis(1 + busy)).telling(&next)
     }
@@ -201,18 +201,20 @@ impl Reencoder {
             self.tasks.values_mut().for_each(|task| task.schedule.retry(now));
         }
         self.conditions = conditions;
-        let spent = self.now().since(now).min(REVIEW_EVERY / 20);
-        self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_EVERY);
+        let spent = self.now().since(now).min(REVIEW_INTERVAL / 20);
+        self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_INTERVAL);
         let written = std::mem::take(&mut *self.catalog.backlog.written.lock());
         for (routing, written) in written {
             let Some(task) = self.tasks.get_mut(&routing) else { continue };
-            if let Some(mismatch) = written.iter().filter_map(|it| judge(&task.policy, *it)).max() {
+            if let Some(mismatch) =
+                written.iter().filter_map(|it| classify_written(&task.policy, *it)).max()
+            {
                 task.schedule
-                    .note_written(mismatch, self.catalog.coordinator.site().clock.monotonic());
+                    .record_write(mismatch, self.catalog.coordinator.site().clock.monotonic());
             }
         }
         self.catalog.backlog.shards.lock().retain(|routing, _| self.tasks.contains_key(routing));
-        self.tasks.iter().for_each(|(routing, task)| self.share(routing, task));
+        self.tasks.iter().for_each(|(routing, task)| self.publish_status(routing, task));
         self.report();
     }
 
@@ -245,7 +247,7 @@ impl Reencoder {
                 let schedule =
                     known.map_or_else(|| Schedule::new(plan, now, settle), |task| task.schedule);
                 let (bucket, policy) = (Arc::clone(&bucket), Arc::clone(&policy));
-                self.tasks.insert(routing, Task { bucket, policy, schedule });
+                self.tasks.insert(routing, ShardTask { bucket, policy, schedule });
             }
         }
     }
@@ -271,16 +273,16 @@ impl Reencoder {
     }
 
     /// Publishes the status of a shard to the rest of the node.
-    fn share(&self, routing: &Bytes, task: &Task) {
+    fn publish_status(&self, routing: &Bytes, task: &ShardTask) {
         let mut status = task.schedule.status.clone();
         let (least, reason) = self.conditions.least(task);
-        let is_postponed = |(mismatch, amount): (&Mismatch, &Amount)| {
+        let is_postponed = |(mismatch, amount): (&Mismatch, &StorageAmount)| {
             *mismatch >= Mismatch::Outdated
                 && amount.objects > 0
                 && least.is_none_or(|least| *mismatch < least)
         };
         if status.census.iter().flat_map(|census| &census.0).any(is_postponed) {
-            status.wait = status.wait.or(reason.map(str::to_owned));
+            status.wait_reason = status.wait_reason.or(reason.map(str::to_owned));
         }
         self.catalog.backlog.shards.lock().insert(routing.clone(), status);
     }
@@ -330,16 +332,16 @@ impl Reencoder {
     async fn work(
         &self,
         layout: &Layout,
-        (routing, task): (&Bytes, &mut Task),
+        (routing, task): (&Bytes, &mut ShardTask),
         pass: &mut Pass,
     ) -> Result<Option<Cursor>, CatalogError> {
         let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
         let level = level_of(layout, routing, task, pass.kind);
         let shard = Shard { bucket: &bucket, routing, policy: &policy, level };
         let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
-        let until = self.now() + STEP_MAX;
+        let deadline = self.now() + STEP_MAX;
         for body in bodies {
-            if self.now() >= until {
+            if self.now() >= deadline {
                 return Ok(Some(body.cursor));
             }
             let has_more = match pass.kind {
@@ -349,16 +351,16 @@ impl Reencoder {
             match has_more {
                 Ok(true) => return Ok(Some(body.cursor)),
                 Ok(false) => {}
-                Err(error) => self.note_failure(&bucket, &body, &error, pass),
+                Err(error) => self.record_failure(&bucket, &body, &error, pass),
             }
         }
         Ok(next)
     }
 
-    fn note_failure(
+    fn record_failure(
         &self,
         bucket: &BucketRecord,
-        body: &Body,
+        body: &ScannedBody,
         error: &CatalogError,
         pass: &mut Pass,
     ) {
@@ -375,8 +377,8 @@ impl Reencoder {
     async fn count(
         &self,
         shard: Shard<'_>,
-        body: &Body,
-        task: &Task,
+        body: &ScannedBody,
+        task: &ShardTask,
         pass: &mut Pass,
     ) -> Result<(), CatalogError> {
         let (mut worst, mut bytes) = (None, 0);
@@ -392,9 +394,9 @@ impl Reencoder {
         }
         // A completion is counted after it has become an object. Until then, it matters only to a
         // shrinking plan.
-        let is_completion = matches!(body.holder, Holder::Completion);
+        let is_completion = matches!(body.holder, BodyRecord::Completion);
         if let Some(mismatch) = worst.filter(|it| !is_completion || *it == Mismatch::TooWide) {
-            pass.found.add(mismatch, Amount::one(bytes));
+            pass.found.add(mismatch, StorageAmount::one(bytes));
         }
         Ok(())
     }
@@ -403,8 +405,8 @@ impl Reencoder {
     async fn rewrite(
         &self,
         shard: Shard<'_>,
-        body: &Body,
-        task: &mut Task,
+        body: &ScannedBody,
+        task: &mut ShardTask,
         pass: &mut Pass,
     ) -> Result<bool, CatalogError> {
         let mismatches = self.catalog.mismatches(shard, body).await?;
@@ -413,7 +415,7 @@ impl Reencoder {
         let Some((worst, least)) = permitted.filter(|(worst, least)| worst >= least) else {
             return Ok(false);
         };
-        let permit = Permit { least, width: self.conditions.width };
+        let permit = RewritePermit { least, width: self.conditions.width };
         let rewritten = Box::pin(self.catalog.rewrite_body(shard, body, permit)).await?;
         let amount = rewritten.amount;
         pass.has_rewritten |= amount.bytes > 0;
@@ -428,11 +430,11 @@ impl Reencoder {
 }
 
 /// Returns the mismatch that a written record has or may have.
-fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
+fn classify_written(policy: &EncodingPolicy, written: WrittenForm) -> Option<Mismatch> {
     match written {
-        Written::Extent(class, form) => policy.judge(class, form),
-        Written::Manifest(class) => policy.code(class).map(|_| Mismatch::Outdated),
-        Written::Part(code) => (!policy.fits(code)).then_some(Mismatch::TooWide),
+        WrittenForm::Extent(class, form) => policy.classify(class, form),
+        WrittenForm::Manifest(class) => policy.code(class).map(|_| Mismatch::Outdated),
+        WrittenForm::Part(code) => (!policy.fits(code)).then_some(Mismatch::TooWide),
     }
 }
 
@@ -441,9 +443,9 @@ fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
 /// A plan must not miss a write that only one replica holds, and a revision must not leave a
 /// replica with the old body. Both therefore read all replicas, unless the operator has declared
 /// one of them lost.
-fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Level {
-    let keepers = ReplicaSet::of(layout, layout.partition_of(routing));
-    let replicas = keepers.owners(usize::from(task.bucket.n));
+fn level_of(layout: &Layout, routing: &Bytes, task: &ShardTask, kind: PassKind) -> Level {
+    let replica_set = ReplicaSet::of(layout, layout.partition_of(routing));
+    let replicas = replica_set.owners(usize::from(task.bucket.n));
     let has_lost = replicas.iter().any(|node| layout.course().lost.contains(node));
     let is_strong = task.bucket.level == Level::Strong;
     let needs_all = match kind {
@@ -460,8 +462,8 @@ fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Le
 /// Returns the maximum number of fragments that can be written to the nodes in `up`.
 fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
     let width = |partition| {
-        let keepers = ReplicaSet::of(layout, partition);
-        let nodes = keepers.owners(LIST_LENGTH_MAX);
+        let replica_set = ReplicaSet::of(layout, partition);
+        let nodes = replica_set.owners(LIST_LENGTH_MAX);
         nodes.iter().position(|node| !up.contains(node)).unwrap_or(LIST_LENGTH_MAX)
     };
     let mut widths: Vec<usize> = layout.partitions().iter().map(width).collect();

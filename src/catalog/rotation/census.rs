@@ -12,8 +12,8 @@ use crate::catalog::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, RowCursor,
     storage_members,
 };
-use crate::directory::bucket_of;
 use crate::env::{Monotonic, deadline_in, timeout_at};
+use crate::registry::bucket_of;
 use crate::replication::{LocalRow, TableId};
 use crate::types::{BucketId, NodeId};
 
@@ -143,7 +143,7 @@ impl KeyRotation<'_> {
         let until = deadline_in(clock, PAGE_TIME);
         let (mut counts, mut corrupt, mut next) = (Counts::new(), 0, Some(from));
         while let Some(cursor) = next.take() {
-            let Some(table) = cursor.walked_table() else { break };
+            let Some(table) = cursor.current_table() else { break };
             let page = replica.local_page(table, Bytes::new(), &cursor.key).await?;
             for row in &page.rows {
                 corrupt += u64::from(self.count_references_of(row, &mut counts).is_err());

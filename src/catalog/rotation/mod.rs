@@ -33,6 +33,6 @@ mod serve;
 pub use census::KeyCensus;
 pub use handle::KeyRotation;
 pub use retire::{RetireError, WhenInUse};
-pub use rewrap::Rewrapped;
+pub use rewrap::RewrapResult;
 
 pub(super) use references::check_key_fences;

@@ -7,11 +7,13 @@ use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
 use crate::catalog::key_generation::KeyGeneration;
 use crate::catalog::key_messages::RowCursor;
-use crate::catalog::keys::upload_part_of;
-use crate::catalog::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, version_of};
+use crate::catalog::row_keys::parse_upload_or_part_key;
+use crate::catalog::rows::{
+    ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, parse_version_key,
+};
 use crate::catalog::values::{KvRow, KvValue, RegisterRow};
 use crate::codec::{Format, FormatError, decode_format, encode_format};
-use crate::directory::KeyName;
+use crate::registry::KeyName;
 use crate::replication::{Change, ReplicationError, RowKey, TableId};
 use crate::types::Key;
 
@@ -21,7 +23,7 @@ const TABLES: [TableId; 5] =
 
 impl RowCursor {
     /// Returns the cursor's table, or `None` if the cursor is past the last table.
-    pub(super) fn walked_table(&self) -> Option<TableId> {
+    pub(super) fn current_table(&self) -> Option<TableId> {
         TABLES.get(usize::from(self.table)).copied()
     }
 
@@ -32,29 +34,29 @@ impl RowCursor {
             Some(key) => Self { table: self.table, key },
             None => Self { table: self.table.saturating_add(1), key: Bytes::new() },
         };
-        next.walked_table().map(|_| next)
+        next.current_table().map(|_| next)
     }
 }
 
 /// Returns the object key or KV key to which a row belongs.
 pub(super) fn client_key(row: &RowKey) -> Option<Key> {
     let key = match row.table {
-        TableId::Versions => version_of(&row.sort)?.0,
-        TableId::Uploads => upload_part_of(&row.sort)?.0,
+        TableId::Versions => parse_version_key(&row.sort)?.0,
+        TableId::Uploads => parse_upload_or_part_key(&row.sort)?.0,
         _ => row.sort.clone(),
     };
     Key::new(key).ok()
 }
 
 /// A part of a record that is encrypted under a master key.
-pub(super) enum Wrapped<'a> {
+pub(super) enum WrappedPart<'a> {
     /// The key of an object, a version or an upload. The parts of an upload use the upload's key.
     ObjectKey(&'a mut Encryption),
     /// A value of the key-value API, which may also be unencrypted.
     Value(&'a mut KvValue),
 }
 
-impl Wrapped<'_> {
+impl WrappedPart<'_> {
     fn master_key(&self) -> Option<KeyGeneration> {
         match self {
             Self::ObjectKey(encryption) => encryption.kept_by.key_generation(),
@@ -108,11 +110,11 @@ impl EncryptedRecord {
     }
 
     /// Returns the parts of the record that may still need to be decrypted.
-    pub(super) fn wrapped_parts(&mut self) -> Vec<Wrapped<'_>> {
+    pub(super) fn wrapped_parts(&mut self) -> Vec<WrappedPart<'_>> {
         let encryption = match self {
             Self::Object(row) => row.object.as_mut().map(|object| &mut object.encryption),
             Self::Version(row) => {
-                let object = row.kept.as_mut().and_then(|kept| kept.object.as_mut());
+                let object = row.stored.as_mut().and_then(|kept| kept.object.as_mut());
                 object.map(|object| &mut object.encryption)
             }
             Self::Upload(row) => match &mut row.kind {
@@ -123,22 +125,22 @@ impl EncryptedRecord {
                     Some(&mut head.encryption)
                 }
                 // A closed upload only supplies the response to a repeated request.
-                UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Gone => None,
+                UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Tombstone => None,
             },
             Self::Siblings(row) => {
                 let values = row.siblings.iter_mut().filter_map(|sibling| sibling.value.as_mut());
-                return values.map(Wrapped::Value).collect();
+                return values.map(WrappedPart::Value).collect();
             }
-            Self::Register(row) => return row.value.iter_mut().map(Wrapped::Value).collect(),
+            Self::Register(row) => return row.value.iter_mut().map(WrappedPart::Value).collect(),
         };
-        encryption.and_then(Option::as_deref_mut).map(Wrapped::ObjectKey).into_iter().collect()
+        encryption.and_then(Option::as_deref_mut).map(WrappedPart::ObjectKey).into_iter().collect()
     }
 }
 
 /// Returns the generations that a record depends on, with one entry per wrapped key or value.
 pub(super) fn references(table: TableId, record: &[u8]) -> Result<Vec<KeyGeneration>, FormatError> {
     let Some(mut record) = EncryptedRecord::of(table, record)? else { return Ok(Vec::new()) };
-    Ok(record.wrapped_parts().iter().filter_map(Wrapped::master_key).collect())
+    Ok(record.wrapped_parts().iter().filter_map(WrappedPart::master_key).collect())
 }
 
 /// Rejects a change that makes a row depend on a fenced generation. A row that already depends on
@@ -176,14 +178,15 @@ mod tests {
     use crate::catalog::key_generation::KeyGeneration;
     use crate::catalog::values::{KvValue, RegisterRow};
     use crate::codec::encode_format;
-    use crate::directory::KeyName;
+    use crate::registry::KeyName;
     use crate::replication::{Change, RowKey, TableId};
     use crate::ring::Partition;
     use crate::types::BucketId;
 
     fn register(generation: Option<u32>) -> Vec<u8> {
         let value = KvValue { generation, ..KvValue::new(Bytes::from_static(b"value")) };
-        encode_format(&RegisterRow::asked((BucketId::from_bytes([1; 16]), 1), Some(value))).unwrap()
+        encode_format(&RegisterRow::from_request((BucketId::from_bytes([1; 16]), 1), Some(value)))
+            .unwrap()
     }
 
     fn is_accepted(before: Option<&[u8]>, after: &[u8]) -> bool {

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use crate::catalog::error::CatalogError;
 use crate::catalog::key_generation::KeyGeneration;
 use crate::catalog::key_messages::{KeyRequest, storage_members};
-use crate::directory::{DirectoryError, KeyName};
+use crate::registry::{KeyName, RegistryError};
 use crate::types::{NodeId, OperationId};
 
 use super::census::KeyCensus;
@@ -29,7 +29,7 @@ pub enum RetireError {
     InUse(KeyCensus),
     /// The generation does not exist or is the current one, or the change could not be stored.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] RegistryError),
     /// The count could not be started.
     #[error(transparent)]
     Count(#[from] CatalogError),

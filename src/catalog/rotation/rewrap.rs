@@ -18,13 +18,13 @@ use crate::catalog::key_messages::{
 };
 use crate::catalog::rows::VersionId;
 use crate::codec::{decode_message, encode_message};
-use crate::directory::BucketRecord;
 use crate::env::deadline_in;
+use crate::registry::BucketRecord;
 use crate::replication::{LocalRow, Outcome, ReplicaSet, Revision};
 use crate::types::{BucketId, NodeId};
 
 use super::handle::KeyRotation;
-use super::references::{EncryptedRecord, Wrapped, client_key};
+use super::references::{EncryptedRecord, WrappedPart, client_key};
 
 /// How long a node rewraps before it returns a page.
 const PAGE_TIME: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of one page of a rewrap.
 #[derive(Clone, Debug, Default)]
-pub struct Rewrapped {
+pub struct RewrapResult {
     /// The number of records that were checked.
     pub seen: u64,
     /// The number of records that were rewrapped.
@@ -52,12 +52,12 @@ pub struct Rewrapped {
 
 /// A position in the rewrap of a bucket. Members take turns in the order of their IDs.
 #[derive(Serialize, Deserialize)]
-struct Position {
+struct RewrapPosition {
     node: NodeId,
     from: RowCursor,
 }
 
-impl Position {
+impl RewrapPosition {
     fn start_of(node: NodeId) -> Self {
         Self { node, from: RowCursor::default() }
     }
@@ -85,20 +85,22 @@ impl KeyRotation<'_> {
         self,
         bucket: &BucketRecord,
         (after, _): (Bytes, Option<VersionId>),
-    ) -> Result<Rewrapped, CatalogError> {
+    ) -> Result<RewrapResult, CatalogError> {
         let members = storage_members(&self.catalog.coordinator)?;
-        let mut done = Rewrapped::default();
+        let mut done = RewrapResult::default();
         let next = if after.is_empty() {
             done.left = self.prepare_rewrap(&members).await?;
-            members.first().copied().map(Position::start_of)
+            members.first().copied().map(RewrapPosition::start_of)
         } else {
-            let Position { node, from } = Position::parse(&after)?;
+            let RewrapPosition { node, from } = RewrapPosition::parse(&after)?;
             let page = self.rewrap_page_on(node, bucket.id, from).await;
             (done.seen, done.rewrapped, done.left) = (page.seen, page.rewrapped, page.left);
             let following = members.into_iter().find(|member| *member > node);
-            page.next.map(|from| Position { node, from }).or(following.map(Position::start_of))
+            page.next
+                .map(|from| RewrapPosition { node, from })
+                .or(following.map(RewrapPosition::start_of))
         };
-        done.next = next.map(Position::into_token).transpose()?.map(|token| (token, None));
+        done.next = next.map(RewrapPosition::into_token).transpose()?.map(|token| (token, None));
         Ok(done)
     }
 
@@ -158,7 +160,7 @@ impl KeyRotation<'_> {
         let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
         let (mut done, mut next) = (RewrapPage::default(), Some(from));
         while let Some(cursor) = next.take() {
-            let Some(table) = cursor.walked_table() else { break };
+            let Some(table) = cursor.current_table() else { break };
             let page = replica.local_page(table, routing.clone(), &cursor.key).await?;
             for batch in page.rows.chunks(BATCH_ROWS) {
                 let has_progress = done.seen + done.rewrapped > 0 || !done.left.is_empty();
@@ -187,8 +189,8 @@ impl KeyRotation<'_> {
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {
-            let keepers = ReplicaSet::of(&layout, row.partition);
-            let replicas = keepers.owners(usize::from(row.n));
+            let replica_set = ReplicaSet::of(&layout, row.partition);
+            let replicas = replica_set.owners(usize::from(row.n));
             done.seen += u64::from(replicas.first() == Some(&site.node));
             match result {
                 Ok(None) => {}
@@ -241,8 +243,8 @@ impl KeyRotation<'_> {
         let (mut is_changed, mut failure) = (false, None);
         for part in record.wrapped_parts() {
             let rewrapped = match part {
-                Wrapped::Value(value) => self.catalog.kv().rewrap_value(bucket, &key, value),
-                Wrapped::ObjectKey(encryption) => {
+                WrappedPart::Value(value) => self.catalog.kv().rewrap_value(bucket, &key, value),
+                WrappedPart::ObjectKey(encryption) => {
                     self.catalog.rewrap_key(bucket, &key, encryption).await
                 }
             };

@@ -59,14 +59,14 @@ impl KeyRotation<'_> {
             }
             KeyRequest::ShareVaultKey { name, encrypted } => {
                 return Ok(KeyReply::Shared(
-                    self.catalog.outer_keys.share_key(&(name, encrypted), now),
+                    self.catalog.kms_keys.share_key(&(name, encrypted), now),
                 ));
             }
             KeyRequest::StoreRewrapped { revisions } => {
                 let stored = join_all(revisions.iter().map(|revision| replica.revise(revision)));
                 stored.await.into_iter().try_for_each(|stored| stored.map(drop))?;
             }
-            KeyRequest::RefreshVaultKeys => self.catalog.kms().refresh_outer_keys().await?,
+            KeyRequest::RefreshVaultKeys => self.catalog.kms().refresh_intermediate_keys().await?,
             KeyRequest::SetKeyFence { id, key } => {
                 self.catalog.key_fences.set_fence(id, key, now);
                 // The count reads only durable rows, and it must see every change that was accepted

@@ -1,18 +1,18 @@
 //! The stored records of objects, versions and uploads, and their merge rules. This module performs
 //! no I/O.
 
-mod lineup;
 mod object;
 mod upload;
 mod version;
+mod version_state;
 
 pub(super) use super::version_name::{
-    VersionId, VersionName, version_of, version_row_of, versions_of_key, versions_prefix,
+    VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
 };
-pub(super) use lineup::{Entry, repeated};
-pub(super) use object::{BodyPlace, Lineup, LiveObject, ObjectRow, Place};
-pub(super) use upload::{Progress, UploadKind, UploadRow, UploadState};
-pub(super) use version::{KeptVersion, VersionRow};
+pub(super) use object::{BodyLocation, ObjectRow, StoredObject, VersionLocation, VersionState};
+pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
+pub(super) use version::{VersionContents, VersionRow};
+pub(super) use version_state::{PendingVersion, without_data};
 
 #[cfg(test)]
 mod tests;

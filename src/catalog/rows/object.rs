@@ -6,21 +6,21 @@ use crate::blob::ExtentRef;
 use crate::catalog::checksum::Checksum;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::{ObjectHead, ObjectSettings, PartFacts};
+use crate::catalog::records::{ObjectRecord, ObjectSettings, PartMetadata};
 use crate::catalog::version_name::{VersionId, VersionName};
 use crate::causality::HybridTime;
 use crate::codec::{
     Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
-use crate::directory::BucketRecord;
-use crate::directory::settings::StorageClass;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageClass;
 use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
 use crate::types::{BucketId, Key, UploadId};
 
 /// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BodyPlace {
+pub(crate) enum BodyLocation {
     /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
     Inline { crc: Crc32c, length: u32 },
@@ -37,7 +37,7 @@ pub(crate) enum BodyPlace {
 
 /// The stored metadata of an existing object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LiveObject {
+pub(crate) struct StoredObject {
     #[serde(rename = "z")]
     pub(crate) size: u64,
     #[serde(rename = "e")]
@@ -46,13 +46,13 @@ pub(crate) struct LiveObject {
     pub(crate) headers: Vec<(String, String)>,
     #[serde(rename = "c")]
     pub(crate) checksums: Vec<Checksum>,
-    /// Checksums of algorithms that older releases cannot decode. See `checksum::apart`.
+    /// Checksums of algorithms that older releases cannot decode. See `checksum::split_by_compatibility`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) later_checksums: Vec<Checksum>,
     #[serde(rename = "p")]
-    pub(crate) parts: Vec<PartFacts>,
+    pub(crate) parts: Vec<PartMetadata>,
     #[serde(rename = "b")]
-    pub(crate) body: BodyPlace,
+    pub(crate) body: BodyLocation,
     /// The upload from which the object was completed. It prevents a resumed completion from
     /// creating the object twice.
     #[serde(rename = "u")]
@@ -65,7 +65,7 @@ pub(crate) struct LiveObject {
     /// The write that stored the data. It is set only if the headers or settings have changed
     /// since.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) first: Option<VersionOrder>,
+    pub(crate) data_write: Option<VersionOrder>,
     /// The storage class. Releases without storage classes drop this field, which resets it to
     /// `STANDARD`.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
@@ -75,13 +75,13 @@ pub(crate) struct LiveObject {
     pub(crate) encryption: Option<Box<Encryption>>,
 }
 
-impl LiveObject {
+impl StoredObject {
     pub(crate) const fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }
 
     /// Returns whether both objects were completed from the same upload with the same parts.
-    pub(crate) fn is_made_as(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_completion(&self, other: &Self) -> bool {
         self.upload.is_some() && self.upload == other.upload && self.etag == other.etag
     }
 
@@ -91,14 +91,14 @@ impl LiveObject {
     }
 
     /// Returns the object's metadata for the frontends.
-    pub(crate) fn head(&self, key: &Key, modified: UnixMillis) -> ObjectHead {
+    pub(crate) fn head(&self, key: &Key, modified: UnixMillis) -> ObjectRecord {
         self.clone().into_head(key.clone(), modified)
     }
 
-    /// Works like [`LiveObject::head`], but without cloning.
-    fn into_head(mut self, key: Key, modified: UnixMillis) -> ObjectHead {
+    /// Works like [`StoredObject::head`], but without cloning.
+    fn into_head(mut self, key: Key, modified: UnixMillis) -> ObjectRecord {
         self.checksums.append(&mut self.later_checksums);
-        ObjectHead {
+        ObjectRecord {
             key,
             version: None,
             size: self.size,
@@ -117,18 +117,18 @@ impl LiveObject {
 
 /// The location of the current version's data, tags and locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) enum Place {
+pub(in crate::catalog) enum VersionLocation {
     /// The object record itself.
     #[serde(rename = "h")]
-    Head,
+    ObjectRecord,
     /// The version's own row. The object record duplicates only the fields that listings show.
     #[serde(rename = "r")]
-    Row,
+    OwnRow,
 }
 
 /// The versioning state of a key, stored in its object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Lineup {
+pub(crate) struct VersionState {
     /// The name of the current version.
     #[serde(rename = "c")]
     pub(in crate::catalog) name: VersionName,
@@ -136,13 +136,13 @@ pub(crate) struct Lineup {
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
     pub(in crate::catalog) is_null: bool,
     #[serde(rename = "p")]
-    pub(in crate::catalog) place: Place,
+    pub(in crate::catalog) place: VersionLocation,
     /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) null_below: Option<VersionName>,
+    pub(in crate::catalog) noncurrent_null: Option<VersionName>,
     /// The version that this write replaced and moved to its own row.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) kept: Option<VersionName>,
+    pub(in crate::catalog) replaced: Option<VersionName>,
     /// Whether rows of other versions may exist.
     #[serde(rename = "o", default, skip_serializing_if = "is_false")]
     pub(in crate::catalog) has_others: bool,
@@ -153,7 +153,7 @@ const fn is_false(flag: &bool) -> bool {
     !*flag
 }
 
-impl Lineup {
+impl VersionState {
     /// Returns the ID of the current version.
     pub(in crate::catalog) const fn id(&self) -> VersionId {
         if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
@@ -170,7 +170,7 @@ pub(crate) struct ObjectRow {
     #[serde(rename = "q")]
     pub(crate) bucket_epoch: u64,
     #[serde(rename = "o")]
-    pub(crate) object: Option<LiveObject>,
+    pub(crate) object: Option<StoredObject>,
     /// The time at which the version was written, if that is earlier than this record. This is the
     /// case if the version became current again or its locks changed.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
@@ -178,7 +178,7 @@ pub(crate) struct ObjectRow {
     /// The versioning state, set once the bucket is versioned. A record with this state but no
     /// object is a delete marker, and a record with neither is a tombstone.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineup: Option<Lineup>,
+    pub(crate) version_state: Option<VersionState>,
 }
 
 impl Format for ObjectRow {
@@ -189,7 +189,7 @@ impl Format for ObjectRow {
     /// Encrypted records use a newer format, because a release without encryption support would
     /// serve the ciphertext.
     fn number(&self) -> u16 {
-        let is_encrypted = self.object.as_ref().is_some_and(LiveObject::is_encrypted);
+        let is_encrypted = self.object.as_ref().is_some_and(StoredObject::is_encrypted);
         if is_encrypted { Self::NEWEST } else { Self::NUMBER }
     }
 }
@@ -213,17 +213,17 @@ impl Record for ObjectRow {
 
     fn inline(&self) -> Option<InlineInfo> {
         match self.object.as_ref()?.body {
-            BodyPlace::Inline { crc, length } => Some(InlineInfo { length, crc }),
+            BodyLocation::Inline { crc, length } => Some(InlineInfo { length, crc }),
             _ => None,
         }
     }
 
     fn is_tombstone(&self) -> bool {
-        self.object.is_none() && self.lineup.is_none()
+        self.object.is_none() && self.version_state.is_none()
     }
 
     fn emptied(&self) -> Option<Self> {
-        Some(Self::nothing(self.bucket, self.bucket_epoch))
+        Some(Self::tombstone(self.bucket, self.bucket_epoch))
     }
 
     fn is_hidden(&self) -> bool {
@@ -231,13 +231,16 @@ impl Record for ObjectRow {
     }
 
     fn names_extents(&self) -> bool {
-        self.object.as_ref().is_some_and(|object| !matches!(object.body, BodyPlace::Inline { .. }))
+        self.object
+            .as_ref()
+            .is_some_and(|object| !matches!(object.body, BodyLocation::Inline { .. }))
     }
 
     /// Returns `false` for a record that points to a version row, because that row holds the data.
     fn brings_bytes(&self) -> bool {
-        let repeats = |body: &BodyPlace| matches!(body, BodyPlace::Extents(all) if all.is_empty());
-        self.object.as_ref().is_some_and(|object| !repeats(&object.body))
+        let is_pointer =
+            |body: &BodyLocation| matches!(body, BodyLocation::Extents(all) if all.is_empty());
+        self.object.as_ref().is_some_and(|object| !is_pointer(&object.body))
     }
 
     fn bucket_epoch(&self) -> Option<u64> {
@@ -247,17 +250,17 @@ impl Record for ObjectRow {
 
 impl ObjectRow {
     /// Returns a tombstone for the given bucket and bucket epoch.
-    pub(crate) fn nothing(bucket: BucketId, bucket_epoch: u64) -> Self {
+    pub(crate) fn tombstone(bucket: BucketId, bucket_epoch: u64) -> Self {
         let version = Version::unminted();
-        Self { version, bucket, bucket_epoch, object: None, written: None, lineup: None }
+        Self { version, bucket, bucket_epoch, object: None, written: None, version_state: None }
     }
 
     /// Returns the initial record for a last-write-wins write. It supersedes everything that Paxos
     /// committed while the bucket was strong, regardless of timestamps.
-    pub(crate) fn plain(bucket: &BucketRecord) -> Self {
+    pub(crate) fn last_write_wins(bucket: &BucketRecord) -> Self {
         let era = bucket.plain_since.map_or(0, era_of);
         let version = Version { era, ..Version::unminted() };
-        Self { version, ..Self::nothing(bucket.id, bucket.epoch) }
+        Self { version, ..Self::tombstone(bucket.id, bucket.epoch) }
     }
 
     /// Returns the time at which the data was written, ignoring later metadata changes.
@@ -271,33 +274,36 @@ impl ObjectRow {
     /// Returns the write that stored the data, which is unaffected by header and settings changes.
     /// For a versioned object, it returns this record's own write, because an older version may
     /// have become current again.
-    pub(crate) fn first_write(&self) -> VersionOrder {
-        let object = self.object.as_ref().filter(|_| self.lineup.is_none());
-        object.and_then(|object| object.first).unwrap_or_else(|| self.version.first_order())
+    pub(crate) fn original_write(&self) -> VersionOrder {
+        let object = self.object.as_ref().filter(|_| self.version_state.is_none());
+        object.and_then(|object| object.data_write).unwrap_or_else(|| self.version.first_order())
     }
 
     /// Returns the object's metadata for the frontends, or `None` for a tombstone or a delete
     /// marker.
-    pub(crate) fn head(&self, key: &Key) -> Option<ObjectHead> {
+    pub(crate) fn head(&self, key: &Key) -> Option<ObjectRecord> {
         let modified = UnixMillis(self.written().millis());
-        let version = self.lineup.as_ref().map(Lineup::id);
-        Some(ObjectHead { version, ..self.object.as_ref()?.head(key, modified) })
+        let version = self.version_state.as_ref().map(VersionState::id);
+        Some(ObjectRecord { version, ..self.object.as_ref()?.head(key, modified) })
     }
 
     /// Works like [`ObjectRow::head`] on an encoded row. The replication version makes up half of a
     /// row, so only its time is decoded.
-    pub(crate) fn head_in(stored: &[u8], key: Key) -> Result<Option<ObjectHead>, FormatError> {
-        let row = Self::shown_of(stored).map_or_else(|| decode_format(stored), Ok)?;
+    pub(crate) fn decode_listing_entry(
+        stored: &[u8],
+        key: Key,
+    ) -> Result<Option<ObjectRecord>, FormatError> {
+        let row = Self::decode_partial(stored).map_or_else(|| decode_format(stored), Ok)?;
         let modified = UnixMillis(row.written().millis());
-        let version = row.lineup.as_ref().map(Lineup::id);
-        Ok(row.object.map(|object| ObjectHead { version, ..object.into_head(key, modified) }))
+        let version = row.version_state.as_ref().map(VersionState::id);
+        Ok(row.object.map(|object| ObjectRecord { version, ..object.into_head(key, modified) }))
     }
 
     /// Decodes only the fields that a listing needs, so corruption in other fields goes undetected.
     /// Returns `None` if it finds no object. The caller must then decode the full row, so that
     /// corruption is never mistaken for absence.
-    fn shown_of(stored: &[u8]) -> Option<Self> {
-        let mut row = Self::nothing(BucketId::from_bytes([0; 16]), 0);
+    fn decode_partial(stored: &[u8]) -> Option<Self> {
+        let mut row = Self::tombstone(BucketId::from_bytes([0; 16]), 0);
         let (mut written, mut rest) = (None, stored);
         for field in map_fields(payload_of::<Self>(stored)?) {
             let MapField { name, value, after } = field?;
@@ -306,7 +312,7 @@ impl ObjectRow {
                 b"v" => written = Version::written_in(value),
                 b"o" => row.object = decode_message(value).ok()?,
                 b"t" => row.written = decode_message(value).ok()?,
-                b"w" => row.lineup = decode_message(value).ok()?,
+                b"w" => row.version_state = decode_message(value).ok()?,
                 b"k" | b"q" => {}
                 _ => return None,
             }

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::{
-    BodyPlace, Lineup, LiveObject, ObjectRow, Progress, UploadKind, UploadRow, UploadState,
+    AttemptProgress, BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
+    VersionState,
 };
 use crate::blob::ExtentRef;
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, apart};
+use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use crate::catalog::encryption::Encryption;
 use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::{NewObject, ObjectSettings, PartFacts};
+use crate::catalog::records::{NewObject, ObjectSettings, PartMetadata};
 use crate::causality::{Actor, HybridTime, Stamp};
 use crate::codec::{Crc32c, Field, decode_format, decode_message, encode_format, encode_message};
 use crate::env::UnixMillis;
@@ -26,7 +27,7 @@ fn version(node: u8, time: u64) -> Version {
 
 fn tombstone(node: u8, time: u64) -> ObjectRow {
     let bucket = BucketId::from_bytes([9; 16]);
-    ObjectRow { version: version(node, time), ..ObjectRow::nothing(bucket, 1) }
+    ObjectRow { version: version(node, time), ..ObjectRow::tombstone(bucket, 1) }
 }
 
 fn upload(node: u8, time: u64, state: UploadState) -> UploadRow {
@@ -40,7 +41,7 @@ fn upload(node: u8, time: u64, state: UploadState) -> UploadRow {
 }
 
 /// Returns the record of one conditional completion attempt.
-fn noted(operation: u8, progress: Progress) -> BTreeMap<OperationId, Progress> {
+fn attempt(operation: u8, progress: AttemptProgress) -> BTreeMap<OperationId, AttemptProgress> {
     BTreeMap::from([(OperationId::from_bytes([operation; 16]), progress)])
 }
 
@@ -48,7 +49,8 @@ fn noted(operation: u8, progress: Progress) -> BTreeMap<OperationId, Progress> {
 /// equal states.
 fn uploads() -> impl Strategy<Value = UploadRow> {
     (0u8..3, 0u64..12).prop_map(|(node, time)| {
-        let head = || Box::new(LiveObject { size: time, ..live(BodyPlace::Extents(Vec::new())) });
+        let head =
+            || Box::new(StoredObject { size: time, ..live(BodyLocation::Extents(Vec::new())) });
         let state = match time % 4 {
             0 => UploadState::Open,
             1 => UploadState::Aborted,
@@ -56,12 +58,12 @@ fn uploads() -> impl Strategy<Value = UploadRow> {
             _ => UploadState::Completed {
                 head: head(),
                 modified: UnixMillis(time),
-                overtaken: false,
+                outcome_unknown: false,
             },
         };
         let conditional = match time % 5 {
-            0 => noted(node, Progress::UnderWay),
-            1 => noted(0, Progress::Failed),
+            0 => attempt(node, AttemptProgress::InProgress),
+            1 => attempt(0, AttemptProgress::Failed),
             _ => BTreeMap::new(),
         };
         UploadRow { conditional, ..upload(node, time, state) }
@@ -72,7 +74,11 @@ fn objects() -> impl Strategy<Value = ObjectRow> {
     (0u8..3, 0u64..6).prop_map(|(node, time)| tombstone(node, time))
 }
 
-fn laws<R: Record + PartialEq + std::fmt::Debug>(a: R, b: R, c: R) -> Result<(), TestCaseError> {
+fn check_merge_laws<R: Record + PartialEq + std::fmt::Debug>(
+    a: R,
+    b: R,
+    c: R,
+) -> Result<(), TestCaseError> {
     prop_assert_eq!(a.clone().merge(b.clone()), b.clone().merge(a.clone()));
     prop_assert_eq!(
         a.clone().merge(b.clone()).merge(c.clone()),
@@ -85,18 +91,18 @@ fn laws<R: Record + PartialEq + std::fmt::Debug>(a: R, b: R, c: R) -> Result<(),
 
 proptest! {
     #[test]
-    fn object_heads_merge_by_the_laws(a in objects(), b in objects(), c in objects()) {
-        laws(a, b, c)?;
+    fn object_record_merge_obeys_the_laws(a in objects(), b in objects(), c in objects()) {
+        check_merge_laws(a, b, c)?;
     }
 
     #[test]
-    fn uploads_merge_by_the_laws(a in uploads(), b in uploads(), c in uploads()) {
-        laws(a, b, c)?;
+    fn upload_merge_obeys_the_laws(a in uploads(), b in uploads(), c in uploads()) {
+        check_merge_laws(a, b, c)?;
     }
 }
 
 #[test]
-fn a_late_part_of_an_open_upload_does_not_reopen_an_aborted_one() {
+fn late_open_state_does_not_reopen_an_aborted_upload() {
     let aborted = upload(1, 5, UploadState::Aborted);
     let reopened = upload(2, 9, UploadState::Open);
 
@@ -106,8 +112,8 @@ fn a_late_part_of_an_open_upload_does_not_reopen_an_aborted_one() {
 }
 
 #[test]
-fn who_finds_a_completion_knows_of_an_abort_that_did_not_see_it() {
-    let head = || Box::new(live(BodyPlace::Extents(Vec::new())));
+fn merge_marks_a_completion_with_a_concurrent_abort() {
+    let head = || Box::new(live(BodyLocation::Extents(Vec::new())));
     let begun = upload(1, 5, UploadState::Completing { head: head(), base: None, aborted: false });
     let aborted = upload(2, 9, UploadState::Aborted);
 
@@ -121,20 +127,22 @@ fn who_finds_a_completion_knows_of_an_abort_that_did_not_see_it() {
 }
 
 #[test]
-fn who_aborts_an_upload_sees_the_completions_on_a_condition_that_have_not_failed() {
+fn aborted_upload_retains_conditional_attempts() {
     let open = |time, conditional| UploadRow { conditional, ..upload(1, time, UploadState::Open) };
-    let begun = open(5, noted(1, Progress::UnderWay)).merge(open(6, noted(2, Progress::UnderWay)));
+    let begun = open(5, attempt(1, AttemptProgress::InProgress))
+        .merge(open(6, attempt(2, AttemptProgress::InProgress)));
 
-    let merged =
-        upload(2, 9, UploadState::Aborted).merge(open(7, noted(2, Progress::Failed))).merge(begun);
+    let merged = upload(2, 9, UploadState::Aborted)
+        .merge(open(7, attempt(2, AttemptProgress::Failed)))
+        .merge(begun);
 
     assert!(matches!(merged.kind, UploadKind::Upload { state: UploadState::Aborted, .. }));
-    let progress: Vec<Progress> = merged.conditional.into_values().collect();
-    assert_eq!(progress, [Progress::UnderWay, Progress::Failed]);
+    let progress: Vec<AttemptProgress> = merged.conditional.into_values().collect();
+    assert_eq!(progress, [AttemptProgress::InProgress, AttemptProgress::Failed]);
 }
 
-fn live(body: BodyPlace) -> LiveObject {
-    LiveObject {
+fn live(body: BodyLocation) -> StoredObject {
+    StoredObject {
         size: 300_000,
         etag: "9e107d9d372bb6826bd81d3542a419d6-2".into(),
         headers: vec![("content-type".into(), "text/plain".into())],
@@ -144,13 +152,13 @@ fn live(body: BodyPlace) -> LiveObject {
             value: "AAAAAAAAAAA=".into(),
         }],
         later_checksums: Vec::new(),
-        parts: vec![PartFacts::new(1, 300_000, Vec::new())],
+        parts: vec![PartMetadata::new(1, 300_000, Vec::new())],
         body,
         upload: Some(UploadId::from_bytes([5; 16])),
         lock: ObjectLock::default(),
         settings: ObjectSettings::default(),
-        first: None,
-        class: crate::directory::settings::StorageClass::Standard,
+        data_write: None,
+        class: crate::registry::settings::StorageClass::Standard,
         encryption: None,
     }
 }
@@ -181,7 +189,7 @@ enum OldAlgorithm {
 fn releases_with_fewer_algorithms_read_every_list_of_checksums() {
     for algorithm in ChecksumAlgorithm::ALL {
         let sum = Checksum { algorithm, kind: ChecksumKind::FullObject, value: String::new() };
-        let (first, later) = apart(vec![sum.clone()]);
+        let (first, later) = split_by_compatibility(vec![sum.clone()]);
 
         let read = decode_message::<Vec<OldChecksum>>(&encode_message(&first).unwrap());
 
@@ -196,20 +204,20 @@ fn object_with_later_checksum() -> ObjectRow {
         let (algorithm, value) = (ChecksumAlgorithm::XxHash64, "70bbN1HY6Zk=".into());
         vec![Checksum { algorithm, kind, value }]
     };
-    let summed = LiveObject {
+    let summed = StoredObject {
         checksums: Vec::new(),
         later_checksums: later(ChecksumKind::Composite),
-        parts: vec![PartFacts::new(1, 300_000, later(ChecksumKind::FullObject))],
-        ..live(BodyPlace::Extents(vec![extent]))
+        parts: vec![PartMetadata::new(1, 300_000, later(ChecksumKind::FullObject))],
+        ..live(BodyLocation::Extents(vec![extent]))
     };
     ObjectRow { object: Some(summed), ..tombstone(1, 77) }
 }
 
 fn upload_with_later_checksum() -> UploadRow {
-    let begun_with = Some((ChecksumAlgorithm::XxHash64, ChecksumKind::Composite));
+    let created_with = Some((ChecksumAlgorithm::XxHash64, ChecksumKind::Composite));
     let begun = UploadKind::Upload {
         initiated: UnixMillis(1),
-        object: NewObject { checksum: begun_with, ..NewObject::default() }.kept(),
+        object: NewObject { checksum: created_with, ..NewObject::default() }.into_stored(),
         state: UploadState::Open,
     };
     UploadRow { kind: begun, ..upload(2, 78, UploadState::Open) }
@@ -225,22 +233,22 @@ fn samples() -> Vec<(&'static str, Vec<u8>)> {
         etag: "9e107d9d372bb6826bd81d3542a419d6".into(),
         checksums: Vec::new(),
         later_checksums: Vec::new(),
-        body: BodyPlace::Extents(vec![extent]),
+        body: BodyLocation::Extents(vec![extent]),
         salt: None,
         late_generation: None,
     };
     let completed = UploadState::Completed {
-        head: Box::new(live(BodyPlace::Extents(vec![extent]))),
+        head: Box::new(live(BodyLocation::Extents(vec![extent]))),
         modified: UnixMillis(80),
-        overtaken: false,
+        outcome_unknown: false,
     };
-    let inline = BodyPlace::Inline { crc: Crc32c(7), length: 12 };
+    let inline = BodyLocation::Inline { crc: Crc32c(7), length: 12 };
     vec![
         ("object-tombstone", encode_format(&tombstone(1, 77)).unwrap()),
         ("object-inline", encode_format(&object(inline)).unwrap()),
-        ("object-attached", encode_format(&object(BodyPlace::Attached(extent))).unwrap()),
-        ("object-extents", encode_format(&object(BodyPlace::Extents(vec![extent]))).unwrap()),
-        ("object-manifest", encode_format(&object(BodyPlace::Manifest(vec![extent]))).unwrap()),
+        ("object-attached", encode_format(&object(BodyLocation::Attached(extent))).unwrap()),
+        ("object-extents", encode_format(&object(BodyLocation::Extents(vec![extent]))).unwrap()),
+        ("object-manifest", encode_format(&object(BodyLocation::Manifest(vec![extent]))).unwrap()),
         ("upload-open", encode_format(&upload_of(UploadState::Open)).unwrap()),
         ("upload-aborted", encode_format(&upload_of(UploadState::Aborted)).unwrap()),
         ("upload-completed", encode_format(&upload_of(completed)).unwrap()),
@@ -260,7 +268,7 @@ macro_rules! kept {
 }
 
 /// The fixtures that `tests/upgrade.rs` retains permanently.
-const KEPT: [(&str, &str); 11] = [
+const FIXTURES: [(&str, &str); 11] = [
     kept!("object-tombstone"),
     kept!("object-inline"),
     kept!("object-attached"),
@@ -277,20 +285,20 @@ const KEPT: [(&str, &str); 11] = [
 /// If this test fails, a stored format has changed. Give the new format a new number and leave the
 /// old fixtures unchanged.
 #[test]
-fn records_are_written_as_their_fixtures_say() {
+fn record_encodings_match_their_fixtures() {
     let written: Vec<(&str, String)> =
         samples().into_iter().map(|(name, bytes)| (name, hex::encode(bytes))).collect();
 
-    let kept: Vec<(&str, String)> =
-        KEPT.iter().map(|(name, text)| (*name, text.trim().to_owned())).collect();
+    let expected: Vec<(&str, String)> =
+        FIXTURES.iter().map(|(name, text)| (*name, text.trim().to_owned())).collect();
 
-    assert_eq!(written, kept);
+    assert_eq!(written, expected);
 }
 
 #[test]
-fn a_listing_shows_the_head_that_the_whole_row_has() {
+fn partial_decoding_matches_full_decoding() {
     let key = Key::new("key").unwrap();
-    let object = Some(live(BodyPlace::Inline { crc: Crc32c(7), length: 12 }));
+    let object = Some(live(BodyLocation::Inline { crc: Crc32c(7), length: 12 }));
     let at = |millis| HybridTime::from_millis(millis);
     let plain = ObjectRow { object, ..tombstone(1, at(5_000).0) };
     let origin = Some(version(2, at(3_000).0).ballot());
@@ -301,28 +309,28 @@ fn a_listing_shows_the_head_that_the_whole_row_has() {
             ObjectRow { version: Version { origin, ..plain.version.clone() }, ..plain.clone() },
         ),
         (Some(2_000), ObjectRow { written: Some(at(2_000)), ..plain.clone() }),
-        (Some(5_000), ObjectRow { lineup: Lineup::of(&plain), ..plain.clone() }),
+        (Some(5_000), ObjectRow { version_state: VersionState::of(&plain), ..plain.clone() }),
         (None, tombstone(1, 77)),
     ];
 
     for (modified, row) in rows {
         let stored = encode_format(&row).unwrap();
-        let listed = ObjectRow::head_in(&stored, key.clone()).unwrap();
+        let listed = ObjectRow::decode_listing_entry(&stored, key.clone()).unwrap();
 
         assert_eq!(format!("{listed:?}"), format!("{:?}", row.head(&key)));
         assert_eq!(listed.map(|head| head.modified.0), modified);
-        assert!(ObjectRow::head_in(&stored[..stored.len() - 1], key.clone()).is_err());
-        let with_a_field_less = [&stored[..2], &[stored[2] - 1], &stored[3..]].concat();
-        assert!(ObjectRow::head_in(&with_a_field_less, key.clone()).is_err());
+        assert!(ObjectRow::decode_listing_entry(&stored[..stored.len() - 1], key.clone()).is_err());
+        let with_one_field_fewer = [&stored[..2], &[stored[2] - 1], &stored[3..]].concat();
+        assert!(ObjectRow::decode_listing_entry(&with_one_field_fewer, key.clone()).is_err());
     }
 }
 
 /// Those releases would serve the ciphertext and drop the key.
 #[test]
-fn releases_without_encryption_refuse_an_encrypted_head() {
+fn encrypted_record_uses_a_format_that_old_releases_reject() {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_016, code: None };
-    let body = BodyPlace::Extents(vec![extent]);
-    let encrypted = LiveObject { encryption: Some(Box::new(Encryption::sample())), ..live(body) };
+    let body = BodyLocation::Extents(vec![extent]);
+    let encrypted = StoredObject { encryption: Some(Box::new(Encryption::sample())), ..live(body) };
     let row = ObjectRow { object: Some(encrypted), ..tombstone(1, 77) };
 
     let stored = encode_format(&row).unwrap();
@@ -334,7 +342,7 @@ fn releases_without_encryption_refuse_an_encrypted_head() {
 
 /// If this test fails, a stored format has changed.
 #[test]
-fn how_an_object_is_encrypted_is_stored_as_its_vector_says() {
+fn encryption_metadata_encoding_matches_its_vector() {
     let stored = encode_message(&Encryption::sample()).unwrap();
 
     let vector = "83a16b81a17381a16701a177c40777726170706564a17391c41007070707\

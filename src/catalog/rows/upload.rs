@@ -9,12 +9,12 @@ use crate::catalog::encryption::Encryption;
 use crate::catalog::records::{NewObject, PartSummary, UploadSummary};
 use crate::cipher::Salt;
 use crate::codec::Format;
-use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
 use crate::replication::{Record, TableId, Version, VersionOrder};
 use crate::types::{BucketId, Key, OperationId, UploadId};
 
-use super::object::{BodyPlace, LiveObject};
+use super::object::{BodyLocation, StoredObject};
 
 /// The state of an upload. It only advances: the later state wins a merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(crate) enum UploadState {
     /// The intended object is recorded. Any request that finds this state finishes the completion.
     #[serde(rename = "c")]
     Completing {
-        head: Box<LiveObject>,
+        head: Box<StoredObject>,
         /// The write that was current under the key when this state was recorded. While that write
         /// is still current, the object has not been created.
         base: Option<VersionOrder>,
@@ -40,12 +40,13 @@ pub(crate) enum UploadState {
     /// response.
     #[serde(rename = "d")]
     Completed {
-        head: Box<LiveObject>,
+        head: Box<StoredObject>,
         modified: UnixMillis,
         /// Whether the outcome is unknown, because the key was overwritten before the object's
         /// creation was confirmed.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        overtaken: bool,
+        #[serde(rename = "overtaken")]
+        outcome_unknown: bool,
     },
 }
 
@@ -55,9 +56,9 @@ impl UploadState {
             Self::Open => 0,
             Self::Aborted => 1,
             Self::Completing { .. } => 2,
-            Self::Completed { overtaken: true, .. } => 3,
+            Self::Completed { outcome_unknown: true, .. } => 3,
             // A confirmed completion takes precedence over an unknown outcome.
-            Self::Completed { overtaken: false, .. } => 4,
+            Self::Completed { outcome_unknown: false, .. } => 4,
         }
     }
 
@@ -78,10 +79,10 @@ pub(crate) enum UploadKind {
         size: u64,
         etag: String,
         checksums: Vec<Checksum>,
-        /// Checksums of algorithms that older releases cannot decode. See `checksum::apart`.
+        /// Checksums of algorithms that older releases cannot decode. See `checksum::split_by_compatibility`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         later_checksums: Vec<Checksum>,
-        body: BodyPlace,
+        body: BodyLocation,
         /// The salt of the part's data, if it is encrypted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         salt: Option<Salt>,
@@ -92,15 +93,15 @@ pub(crate) enum UploadKind {
     },
     /// The permanent tombstone of an upload or a part, written after the upload was closed.
     #[serde(rename = "g")]
-    Gone,
+    Tombstone,
 }
 
 /// The progress of a conditional completion attempt. It only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Progress {
+pub(crate) enum AttemptProgress {
     /// The attempt may create the object at any time.
     #[serde(rename = "u")]
-    UnderWay,
+    InProgress,
     /// The attempt has not created the object and never will.
     #[serde(rename = "f")]
     Failed,
@@ -119,7 +120,7 @@ pub(crate) struct UploadRow {
     pub(crate) kind: UploadKind,
     /// The conditional completion attempts, which an abort must check.
     #[serde(rename = "c", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) conditional: BTreeMap<OperationId, Progress>,
+    pub(crate) conditional: BTreeMap<OperationId, AttemptProgress>,
 }
 
 impl Format for UploadRow {
@@ -131,7 +132,7 @@ impl Format for UploadRow {
         let is_encrypted = match &self.kind {
             UploadKind::Upload { object, .. } => object.encryption.is_some(),
             UploadKind::Part { salt, .. } => salt.is_some(),
-            UploadKind::Gone => false,
+            UploadKind::Tombstone => false,
         };
         if is_encrypted { Self::NEWEST } else { Self::NUMBER }
     }
@@ -148,7 +149,7 @@ impl UploadRow {
         match &self.kind {
             UploadKind::Upload { state, .. } => state.rank(),
             UploadKind::Part { .. } => 0,
-            UploadKind::Gone => u8::MAX,
+            UploadKind::Tombstone => u8::MAX,
         }
     }
 
@@ -163,7 +164,7 @@ impl UploadRow {
                     object: object.clone(),
                 })
             }
-            UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Gone => None,
+            UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Tombstone => None,
         }
     }
 
@@ -177,7 +178,7 @@ impl UploadRow {
                 modified: UnixMillis(self.version.stamp.time.millis()),
                 checksums: [&checksums[..], later_checksums].concat(),
             }),
-            UploadKind::Upload { .. } | UploadKind::Gone => None,
+            UploadKind::Upload { .. } | UploadKind::Tombstone => None,
         }
     }
 }
@@ -199,14 +200,14 @@ impl Record for UploadRow {
                 head.encryption.as_deref()
             }
             UploadKind::Upload { object, .. } => object.encryption.as_deref(),
-            UploadKind::Part { .. } | UploadKind::Gone => None,
+            UploadKind::Part { .. } | UploadKind::Tombstone => None,
         })
     }
 
     fn merge(self, other: Self) -> Self {
         let was_aborted = |row: &Self| match &row.kind {
             UploadKind::Upload { state, .. } => state.was_aborted(),
-            UploadKind::Part { .. } | UploadKind::Gone => false,
+            UploadKind::Part { .. } | UploadKind::Tombstone => false,
         };
         let is_aborted = was_aborted(&self) || was_aborted(&other);
         let mine = (self.rank(), self.version.order());
@@ -231,14 +232,14 @@ impl Record for UploadRow {
     }
 
     fn is_tombstone(&self) -> bool {
-        matches!(self.kind, UploadKind::Gone)
+        matches!(self.kind, UploadKind::Tombstone)
     }
 
     fn names_extents(&self) -> bool {
         match &self.kind {
             UploadKind::Upload { state, .. } => matches!(state, UploadState::Completing { .. }),
-            UploadKind::Part { body, .. } => !matches!(body, BodyPlace::Inline { .. }),
-            UploadKind::Gone => false,
+            UploadKind::Part { body, .. } => !matches!(body, BodyLocation::Inline { .. }),
+            UploadKind::Tombstone => false,
         }
     }
 

@@ -9,14 +9,14 @@ use crate::codec::Format;
 use crate::replication::{Record, TableId, Version, VersionOrder};
 use crate::types::{BucketId, UploadId};
 
-use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow};
+use super::object::{BodyLocation, ObjectRow, StoredObject, VersionState};
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct KeptVersion {
+pub(in crate::catalog) struct VersionContents {
     /// The object, or `None` for a delete marker.
     #[serde(rename = "o")]
-    pub(in crate::catalog) object: Option<LiveObject>,
+    pub(in crate::catalog) object: Option<StoredObject>,
     /// Whether the version has the ID `null`.
     #[serde(rename = "n")]
     pub(in crate::catalog) is_null: bool,
@@ -28,10 +28,14 @@ pub(in crate::catalog) struct KeptVersion {
     pub(in crate::catalog) inline: Bytes,
 }
 
-impl KeptVersion {
+impl VersionContents {
     /// Copies the version from an object record.
-    pub(in crate::catalog) fn of(row: &ObjectRow, lineup: &Lineup, inline: Bytes) -> Self {
-        let (is_null, written) = (lineup.is_null, row.written());
+    pub(in crate::catalog) fn of(
+        row: &ObjectRow,
+        version_state: &VersionState,
+        inline: Bytes,
+    ) -> Self {
+        let (is_null, written) = (version_state.is_null, row.written());
         Self { object: row.object.clone(), is_null, written, inline }
     }
 }
@@ -50,13 +54,13 @@ pub(in crate::catalog) struct VersionRow {
     pub(in crate::catalog) source: VersionOrder,
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
-    pub(in crate::catalog) kept: Option<KeptVersion>,
+    pub(in crate::catalog) stored: Option<VersionContents>,
 }
 
 impl VersionRow {
     /// Returns the upload from which the version was completed, if any.
     pub(in crate::catalog) fn upload(&self) -> Option<UploadId> {
-        self.kept.as_ref()?.object.as_ref()?.upload
+        self.stored.as_ref()?.object.as_ref()?.upload
     }
 }
 
@@ -66,8 +70,8 @@ impl Format for VersionRow {
     const NEWEST: u16 = 2;
 
     fn number(&self) -> u16 {
-        let object = self.kept.as_ref().and_then(|kept| kept.object.as_ref());
-        let is_encrypted = object.is_some_and(LiveObject::is_encrypted);
+        let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
+        let is_encrypted = object.is_some_and(StoredObject::is_encrypted);
         if is_encrypted { Self::NEWEST } else { Self::NUMBER }
     }
 }
@@ -84,7 +88,7 @@ impl Record for VersionRow {
     }
 
     fn revision(&self) -> u32 {
-        let object = self.kept.as_ref().and_then(|kept| kept.object.as_ref());
+        let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
         Encryption::revision_of(object.and_then(|object| object.encryption.as_deref()))
     }
 
@@ -92,26 +96,26 @@ impl Record for VersionRow {
 
     /// Removes the inline data, which listings do not need.
     fn abridged(mut self) -> Self {
-        if let Some(kept) = &mut self.kept {
-            kept.inline = Bytes::new();
+        if let Some(stored) = &mut self.stored {
+            stored.inline = Bytes::new();
         }
         self
     }
 
     fn is_intact(&self) -> bool {
-        let Some(kept) = &self.kept else { return true };
-        match kept.object.as_ref().map(|object| &object.body) {
+        let Some(stored) = &self.stored else { return true };
+        match stored.object.as_ref().map(|object| &object.body) {
             // Listings omit the inline data.
-            Some(BodyPlace::Inline { crc, .. }) => {
-                kept.inline.is_empty() || crc.matches(&kept.inline)
+            Some(BodyLocation::Inline { crc, .. }) => {
+                stored.inline.is_empty() || crc.matches(&stored.inline)
             }
             _ => true,
         }
     }
 
     fn names_extents(&self) -> bool {
-        let object = self.kept.as_ref().and_then(|kept| kept.object.as_ref());
-        object.is_some_and(|object| !matches!(object.body, BodyPlace::Inline { .. }))
+        let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
+        object.is_some_and(|object| !matches!(object.body, BodyLocation::Inline { .. }))
     }
 
     fn bucket_epoch(&self) -> Option<u64> {
@@ -119,13 +123,13 @@ impl Record for VersionRow {
     }
 
     fn is_tombstone(&self) -> bool {
-        self.kept.is_none()
+        self.stored.is_none()
     }
 
     /// Returns a tombstone that applies to no write of the object record. A missing version row
     /// must not delete the version that the object record holds.
     fn emptied(&self) -> Option<Self> {
         let source = Version::unminted().order();
-        Some(Self { kept: None, source, ..self.clone() })
+        Some(Self { stored: None, source, ..self.clone() })
     }
 }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::upload_row;
-use crate::catalog::rows::{Progress, UploadKind, UploadRow, UploadState};
-use crate::directory::BucketRecord;
+use crate::catalog::row_keys::upload_row;
+use crate::catalog::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
+use crate::registry::BucketRecord;
 use crate::replication::{Outcome, ServiceLevel};
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
 
 /// The initial and the maximum interval for polling a concurrent completion.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
-const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 impl Uploads<'_> {
     /// Aborts an open upload. After a successful abort the upload cannot be completed, unless the
@@ -34,7 +34,7 @@ impl Uploads<'_> {
         };
         if matches!(state, UploadState::Completing { .. })
             // The completion came first and may have been acknowledged, so finish it.
-            && let Err(error) = Box::pin(self.go_on(bucket, key, upload, None)).await
+            && let Err(error) = Box::pin(self.continue_completion(bucket, key, upload, None)).await
         {
             // The upload may be closed even though it is unknown whether its object was created.
             let (row, _) = self.read_upload(bucket, key, upload).await?;
@@ -49,8 +49,8 @@ impl Uploads<'_> {
         let row = upload_row(bucket, key, upload);
         let begun = self.catalog.coordinator.site().now();
         let (_, served) = self.write_upload(bucket, &row, kind, begun).await?;
-        let is_given_up = self.is_given_up(bucket, key, upload).await;
-        match is_given_up.map_err(CatalogError::after_a_durable_step)? {
+        let is_aborted = self.is_aborted(bucket, key, upload).await;
+        match is_aborted.map_err(CatalogError::after_durable_step)? {
             true => Ok(served),
             false => Err(CatalogError::NoSuchUpload),
         }
@@ -58,30 +58,30 @@ impl Uploads<'_> {
 
     /// Returns whether the abort that was just written took effect, so that no object was or will
     /// be created. A concurrent completion may have won, and the response must reflect that.
-    async fn is_given_up(
+    async fn is_aborted(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
     ) -> Result<bool, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
-        let until = self.catalog.patience_ends();
-        let mut pause = LOOK_AGAIN;
+        let deadline = self.catalog.retry_deadline();
+        let mut pause = POLL_INTERVAL;
         loop {
             let (row, _) = self.read_upload(bucket, key, upload).await?;
             if !matches!(row.kind, UploadKind::Upload { state: UploadState::Aborted, .. }) {
                 return Ok(false);
             }
-            if row.conditional.values().all(|progress| *progress == Progress::Failed) {
+            if row.conditional.values().all(|progress| *progress == AttemptProgress::Failed) {
                 return Ok(true);
             }
             // The completing gateway marks the upload only after it creates the object, and may
             // crash in between.
-            let standing = self.standing_head(bucket, key).await?;
-            if standing.is_some_and(|head| head.upload == Some(upload)) {
+            let current = self.current_record(bucket, key).await?;
+            if current.is_some_and(|head| head.upload == Some(upload)) {
                 return Ok(false);
             }
-            if clock.monotonic() >= until {
+            if clock.monotonic() >= deadline {
                 let reason = format!(
                     "cannot abort upload {upload}: a conditional completion was started and its \
                      outcome is unknown; check whether the object exists"
@@ -89,7 +89,7 @@ impl Uploads<'_> {
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
             }
             clock.sleep(pause).await;
-            pause = pause.saturating_mul(2).min(LOOK_AGAIN_MAX);
+            pause = pause.saturating_mul(2).min(POLL_INTERVAL_MAX);
         }
     }
 }

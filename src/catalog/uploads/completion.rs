@@ -37,57 +37,57 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{NewHead, PutReceipt};
-use crate::catalog::keys::upload_row;
-use crate::catalog::objects::new_bytes;
-use crate::catalog::records::{NewObject, ObjectHead, UploadSummary};
-use crate::catalog::rows::{LiveObject, ObjectRow, UploadKind, UploadRow, UploadState};
-use crate::catalog::versions::started;
+use crate::catalog::object_record::{PutReceipt, RecordUpdate};
+use crate::catalog::objects::extent_write_params;
+use crate::catalog::records::{NewObject, ObjectRecord, UploadSummary};
+use crate::catalog::row_keys::upload_row;
+use crate::catalog::rows::{ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
+use crate::catalog::versions::earliest_version_time;
 use crate::causality::{HybridTime, Stamp};
-use crate::directory::BucketRecord;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
+use crate::registry::BucketRecord;
 use crate::replication::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
 use crate::types::{Key, UploadId};
 
-use super::assembly::{Completion, same_parts};
+use super::assembly::{CompletionRequest, check_same_parts};
+use super::current_record::CurrentRecord;
 use super::handle::Uploads;
-use super::standing::StandingHead;
-use super::whole_checksum::same_checksum;
+use super::object_checksum::check_same_checksum;
 
 /// The maximum number of attempts to assemble the parts before their extents could be collected.
-const ASSEMBLIES_MAX: usize = 3;
+const ASSEMBLY_ATTEMPTS_MAX: usize = 3;
 
 /// Whether this request started the completion or resumes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Attempt {
+enum CompletionAttempt {
     /// This request took the first step.
     First,
     /// Another request took the first step.
-    Again,
+    Resumed,
 }
 
 /// The properties that an upload was created with.
 #[derive(Clone, Debug)]
-pub(super) struct Started {
+pub(super) struct UploadProperties {
     pub(super) initiated: UnixMillis,
     pub(super) object: NewObject,
 }
 
-impl Started {
+impl UploadProperties {
     /// Returns the upload's row contents for `state`.
-    pub(super) fn come_to(self, state: UploadState) -> UploadKind {
+    pub(super) fn with_state(self, state: UploadState) -> UploadKind {
         UploadKind::Upload { initiated: self.initiated, object: self.object, state }
     }
 }
 
 /// A completion whose first step is durable.
-struct Begun {
+struct PendingCompletion {
     upload: UploadId,
-    attempt: Attempt,
-    started: Started,
+    attempt: CompletionAttempt,
+    started: UploadProperties,
     /// The object to create.
-    live: LiveObject,
+    live: StoredObject,
     /// The write that was current under the key at the first step.
     base: Option<VersionOrder>,
     /// The HLC timestamp of the first step.
@@ -112,7 +112,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        asked: Completion,
+        read_bucket: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
         let (row, served) = self.read_upload(bucket, key, upload).await?;
         let UploadKind::Upload { initiated, object, state } = row.kind else {
@@ -121,54 +121,69 @@ impl Uploads<'_> {
         if state == UploadState::Open && object.late_generation().is_some() {
             let open =
                 UploadSummary { key: key.clone(), upload, initiated, object: object.clone() };
-            Box::pin(self.encrypt_plaintext_parts(bucket, open, &asked.parts)).await?;
+            Box::pin(self.encrypt_plaintext_parts(bucket, open, &read_bucket.parts)).await?;
         }
-        let started = Started { initiated, object };
+        let started = UploadProperties { initiated, object };
         match state {
             UploadState::Aborted => Err(CatalogError::NoSuchUpload),
-            UploadState::Completed { overtaken: true, .. } => Err(nobody_can_tell(upload)),
+            UploadState::Completed { outcome_unknown: true, .. } => {
+                Err(unknown_outcome_error(upload))
+            }
             UploadState::Completed { head, modified, .. } => {
-                same_parts(&head, &asked.parts)?;
-                same_checksum(&head.all_checksums(), asked.checksum.as_ref())?;
-                let version = self.catalog.version_made_of(bucket, key, &head).await?;
-                Ok(PutReceipt { head: ObjectHead { version, ..head.head(key, modified) }, served })
+                check_same_parts(&head, &read_bucket.parts)?;
+                check_same_checksum(&head.all_checksums(), read_bucket.checksum.as_ref())?;
+                let version = self.catalog.version_of_completion(bucket, key, &head).await?;
+                Ok(PutReceipt {
+                    head: ObjectRecord { version, ..head.head(key, modified) },
+                    served,
+                })
             }
             UploadState::Completing { head, .. } => {
                 probe::sometimes("a completion is resumed");
-                same_parts(&head, &asked.parts)?;
-                same_checksum(&head.all_checksums(), asked.checksum.as_ref())?;
-                let made = Box::pin(self.go_on(bucket, key, upload, None)).await;
-                made.map_err(CatalogError::after_a_durable_step)
+                check_same_parts(&head, &read_bucket.parts)?;
+                check_same_checksum(&head.all_checksums(), read_bucket.checksum.as_ref())?;
+                let result = Box::pin(self.continue_completion(bucket, key, upload, None)).await;
+                result.map_err(CatalogError::after_durable_step)
             }
-            UploadState::Open if !asked.condition.is_always() => {
-                let notes = row.conditional.len();
-                Box::pin(self.complete_at_once(bucket, key, upload, started, notes, asked)).await
+            UploadState::Open if !read_bucket.condition.is_always() => {
+                let attempt_count = row.conditional.len();
+                Box::pin(self.complete_conditionally(
+                    bucket,
+                    key,
+                    upload,
+                    started,
+                    attempt_count,
+                    read_bucket,
+                ))
+                .await
             }
             UploadState::Open => {
-                let row = self.begin_completion(bucket, key, upload, started, &asked).await?;
-                let made = Box::pin(self.go_on(bucket, key, upload, Some(row))).await;
-                made.map_err(CatalogError::after_a_durable_step)
+                let row = self.begin_completion(bucket, key, upload, started, &read_bucket).await?;
+                let result =
+                    Box::pin(self.continue_completion(bucket, key, upload, Some(row))).await;
+                result.map_err(CatalogError::after_durable_step)
             }
         }
     }
 
     /// Builds the response for a completion whose object was already created. If a read fails, the
     /// error reports an unknown outcome and never claims that nothing was changed.
-    pub(super) async fn made_before(
+    pub(super) async fn receipt_of_existing(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &LiveObject,
+        live: &StoredObject,
     ) -> Result<PutReceipt, CatalogError> {
-        let unknown = CatalogError::after_a_durable_step;
-        let standing = self.standing_head(bucket, key).await.map_err(unknown)?;
-        let own = standing.filter(|head| head.upload == live.upload);
+        let unknown = CatalogError::after_durable_step;
+        let current = self.current_record(bucket, key).await.map_err(unknown)?;
+        let own = current.filter(|head| head.upload == live.upload);
         // If the object has since been overwritten or deleted, its creation time is unknown.
         let now = self.catalog.coordinator.site().clock.wall();
         let modified = own.map_or(now, |head| head.modified);
         let served = ServiceLevel { level: bucket.level, degraded: false };
-        let version = self.catalog.version_made_of(bucket, key, live).await.map_err(unknown)?;
-        Ok(PutReceipt { head: ObjectHead { version, ..live.head(key, modified) }, served })
+        let version =
+            self.catalog.version_of_completion(bucket, key, live).await.map_err(unknown)?;
+        Ok(PutReceipt { head: ObjectRecord { version, ..live.head(key, modified) }, served })
     }
 
     /// Marks an upload as completed after its object was created.
@@ -177,14 +192,16 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: Started,
-        live: LiveObject,
+        started: UploadProperties,
+        live: StoredObject,
         receipt: &PutReceipt,
     ) -> Result<(), CatalogError> {
         let (head, modified) = (Box::new(live), receipt.head.modified);
-        let kind = started.come_to(UploadState::Completed { head, modified, overtaken: false });
-        let (row, begun) = (upload_row(bucket, key, upload), self.catalog.coordinator.site().now());
-        self.write_upload(bucket, &row, kind, begun).await.map(drop)
+        let kind =
+            started.with_state(UploadState::Completed { head, modified, outcome_unknown: false });
+        let (row, pending) =
+            (upload_row(bucket, key, upload), self.catalog.coordinator.site().now());
+        self.write_upload(bucket, &row, kind, pending).await.map(drop)
     }
 
     /// Performs the first step, which records the intended object in the upload's row.
@@ -193,27 +210,27 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: Started,
-        asked: &Completion,
+        started: UploadProperties,
+        read_bucket: &CompletionRequest,
     ) -> Result<UploadRow, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
         // The minimum read grace period is several times this timeout.
-        let in_time = self.catalog.coordinator.patience().answer;
-        for _ in 0..ASSEMBLIES_MAX {
+        let timeout = self.catalog.coordinator.patience().answer;
+        for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
             let read = clock.monotonic();
             // Take the start time before a manifest is stored.
-            let begun = self.catalog.coordinator.site().start_time();
+            let pending = self.catalog.coordinator.site().start_time();
             let (live, extents) =
-                self.assemble(bucket, key, upload, &started.object, asked).await?;
-            let bytes = new_bytes(bucket, key, begun);
-            let live = LiveObject { body: self.catalog.place(bytes, extents).await?, ..live };
-            let base = self.standing_head_at_quorum(bucket, key).await?.map(|head| head.order);
-            if clock.monotonic().since(read) > in_time {
+                self.assemble(bucket, key, upload, &started.object, read_bucket).await?;
+            let bytes = extent_write_params(bucket, key, pending);
+            let live = StoredObject { body: self.catalog.place(bytes, extents).await?, ..live };
+            let base = self.current_record_at_quorum(bucket, key).await?.map(|head| head.order);
+            if clock.monotonic().since(read) > timeout {
                 continue;
             }
             let state = UploadState::Completing { head: Box::new(live), base, aborted: false };
-            let (row, kind) = (upload_row(bucket, key, upload), started.come_to(state));
-            let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
+            let (row, kind) = (upload_row(bucket, key, upload), started.with_state(state));
+            let (written, _) = self.write_upload(bucket, &row, kind, pending).await?;
             probe::crash_point("completion recorded, object not created");
             return Ok(written);
         }
@@ -223,19 +240,20 @@ impl Uploads<'_> {
 
     /// Continues a completion after its first step. `written` is the row that this request wrote,
     /// or `None` if another request took the first step.
-    pub(in crate::catalog) async fn go_on(
+    pub(in crate::catalog) async fn continue_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
         written: Option<UploadRow>,
     ) -> Result<PutReceipt, CatalogError> {
-        let attempt = if written.is_some() { Attempt::First } else { Attempt::Again };
-        let asked = match attempt {
-            Attempt::First => Cow::Borrowed(bucket),
-            Attempt::Again => by_its_owners(bucket),
+        let attempt =
+            if written.is_some() { CompletionAttempt::First } else { CompletionAttempt::Resumed };
+        let read_bucket = match attempt {
+            CompletionAttempt::First => Cow::Borrowed(bucket),
+            CompletionAttempt::Resumed => without_fallbacks(bucket),
         };
-        let (found, served) = self.read_upload(&asked, key, upload).await?;
+        let (found, served) = self.read_upload(&read_bucket, key, upload).await?;
         // Other requests may have started or continued a completion. All of them follow the merged
         // row.
         let row = match written {
@@ -249,14 +267,16 @@ impl Uploads<'_> {
         match state {
             UploadState::Completing { head: live, base, aborted } => {
                 let live = *live;
-                let started = Started { initiated, object };
-                let begun = Begun { upload, attempt, started, live, base, stamp };
+                let started = UploadProperties { initiated, object };
+                let pending = PendingCompletion { upload, attempt, started, live, base, stamp };
                 match aborted {
-                    true => self.close_aborted(bucket, key, &asked, begun).await,
-                    false => self.make_object(bucket, key, &asked, begun).await,
+                    true => self.close_aborted(bucket, key, &read_bucket, pending).await,
+                    false => self.create_object(bucket, key, &read_bucket, pending).await,
                 }
             }
-            UploadState::Completed { overtaken: true, .. } => Err(nobody_can_tell(upload)),
+            UploadState::Completed { outcome_unknown: true, .. } => {
+                Err(unknown_outcome_error(upload))
+            }
             UploadState::Completed { head, modified, .. } => {
                 Ok(PutReceipt { head: head.head(key, modified), served })
             }
@@ -270,47 +290,49 @@ impl Uploads<'_> {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        asked: &BucketRecord,
-        begun: Begun,
+        read_bucket: &BucketRecord,
+        pending: PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
         probe::sometimes("a completion finds that the upload was aborted");
-        let standing = self.standing_head(asked, key).await?;
-        let is_made = standing.is_some_and(|head| head.upload == Some(begun.upload))
-            || self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some();
-        if !is_made {
-            self.mark_overtaken(bucket, key, &begun).await?;
-            return Err(nobody_can_tell(begun.upload));
+        let current = self.current_record(read_bucket, key).await?;
+        let is_created = current.is_some_and(|head| head.upload == Some(pending.upload))
+            || self.catalog.version_of_completion(bucket, key, &pending.live).await?.is_some();
+        if !is_created {
+            self.mark_outcome_unknown(bucket, key, &pending).await?;
+            return Err(unknown_outcome_error(pending.upload));
         }
-        let receipt = self.made_before(bucket, key, &begun.live).await?;
-        let Begun { upload, started, live, .. } = begun;
+        let receipt = self.receipt_of_existing(bucket, key, &pending.live).await?;
+        let PendingCompletion { upload, started, live, .. } = pending;
         self.mark_completed(bucket, key, upload, started, live, &receipt).await?;
         Ok(receipt)
     }
 
     /// Performs the second step: creates the object unless it already exists, and marks the upload.
-    /// The object record is read at the consistency level of `asked`.
-    async fn make_object(
+    /// The object record is read at the consistency level of `read_bucket`.
+    async fn create_object(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        asked: &BucketRecord,
-        begun: Begun,
+        read_bucket: &BucketRecord,
+        pending: PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
         let served = ServiceLevel { level: bucket.level, degraded: false };
-        let receipt = match self.standing_head(asked, key).await? {
-            _ if bucket.level == Level::Strong => self.make_in_round(bucket, key, &begun).await?,
+        let receipt = match self.current_record(read_bucket, key).await? {
+            _ if bucket.level == Level::Strong => {
+                self.create_with_paxos(bucket, key, &pending).await?
+            }
             Some(head)
-                if is_made(bucket, &head, &begun) && !is_planted(Mutation::CompleteAgain) =>
+                if is_created(bucket, &head, &pending) && !is_planted(Mutation::CompleteAgain) =>
             {
-                let modified = if head.upload == Some(begun.upload) {
+                let modified = if head.upload == Some(pending.upload) {
                     head.modified
                 } else {
                     // The object was created, and a later request overwrote or deleted it.
                     self.catalog.coordinator.site().clock.wall()
                 };
-                PutReceipt { head: begun.live.head(key, modified), served }
+                PutReceipt { head: pending.live.head(key, modified), served }
             }
-            Some(head) if is_unclear(bucket, &head, &begun) => {
+            Some(head) if is_unconfirmed(bucket, &head, &pending) => {
                 let reason = "the current object record is not yet stored on a quorum of replicas"
                     .to_owned();
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
@@ -318,45 +340,46 @@ impl Uploads<'_> {
             head => {
                 let since = match head {
                     Some(_) => self.catalog.coordinator.site().now(),
-                    None => self.since_where_nothing_stands(&begun),
+                    None => self.start_time_for_absent_key(&pending),
                 };
-                let new = NewHead { object: Some(begun.live.clone()), ..NewHead::default() };
-                let made = self.catalog.write_head_blindly(bucket, key, &new, since).await;
-                self.unless_too_late(bucket, key, &begun, made).await?
+                let new =
+                    RecordUpdate { object: Some(pending.live.clone()), ..RecordUpdate::default() };
+                let result = self.catalog.overwrite_object_row(bucket, key, &new, since).await;
+                self.close_if_too_late(bucket, key, &pending, result).await?
             }
         };
         probe::crash_point("object created, upload not marked");
-        let Begun { upload, started, live, .. } = begun;
+        let PendingCompletion { upload, started, live, .. } = pending;
         // Mark the upload before responding. Otherwise an in-flight retry could create the object
         // again and overwrite later writes.
         self.mark_completed(bucket, key, upload, started, live, &receipt)
             .await
-            .map_err(CatalogError::after_a_durable_step)?;
+            .map_err(CatalogError::after_durable_step)?;
         Ok(receipt)
     }
 
     /// Creates the object in a Paxos round, unless it was already created.
-    async fn make_in_round(
+    async fn create_with_paxos(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        begun: &Begun,
+        pending: &PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
-        let mut base = begun.base;
+        let mut base = pending.base;
         let site = self.catalog.coordinator.site();
-        let until = self.catalog.patience_ends();
+        let deadline = self.catalog.retry_deadline();
         loop {
-            match self.replace_base(bucket, key, begun, base).await {
+            match self.replace_base(bucket, key, pending, base).await {
                 Err(CatalogError::Superseded) => {
-                    return self.made_before(bucket, key, &begun.live).await;
+                    return self.receipt_of_existing(bucket, key, &pending.live).await;
                 }
                 // This attempt wrote nothing, so retry.
-                Err(CatalogError::Overtaken) if site.clock.monotonic() < until => {
+                Err(CatalogError::Overtaken) if site.clock.monotonic() < deadline => {
                     probe::sometimes("a completion loses a race with another write");
-                    self.catalog.pause_after_overtaking().await;
+                    self.catalog.back_off().await;
                     continue;
                 }
-                Err(CatalogError::ConditionFailed) if site.clock.monotonic() < until => {}
+                Err(CatalogError::ConditionFailed) if site.clock.monotonic() < deadline => {}
                 // The failed condition is internal, so it must not be reported as a failed client
                 // precondition.
                 Err(CatalogError::ConditionFailed) => {
@@ -364,35 +387,35 @@ impl Uploads<'_> {
                         "the key was overwritten repeatedly during the completion".to_owned();
                     return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
                 }
-                made => {
-                    let made = self.unless_too_late(bucket, key, begun, made).await;
+                result => {
+                    let result = self.close_if_too_late(bucket, key, pending, result).await;
                     // The intent is already recorded, so another request may still create the
                     // object.
-                    return made.map_err(CatalogError::after_a_durable_step);
+                    return result.map_err(CatalogError::after_durable_step);
                 }
             }
             probe::sometimes("a completion finds that its base was replaced");
-            if begun.attempt == Attempt::Again {
-                if self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some() {
-                    return self.made_before(bucket, key, &begun.live).await;
+            if pending.attempt == CompletionAttempt::Resumed {
+                if self.catalog.version_of_completion(bucket, key, &pending.live).await?.is_some() {
+                    return self.receipt_of_existing(bucket, key, &pending.live).await;
                 }
-                self.mark_overtaken(bucket, key, begun).await?;
-                return Err(nobody_can_tell(begun.upload));
+                self.mark_outcome_unknown(bucket, key, pending).await?;
+                return Err(unknown_outcome_error(pending.upload));
             }
             // Read the object record before the upload. Otherwise a write that follows another
             // request's acknowledged completion could be mistaken for the base.
-            let standing = self.standing_head(bucket, key).await?.map(|head| head.order);
-            let (row, served) = self.read_upload(bucket, key, begun.upload).await?;
+            let current = self.current_record(bucket, key).await?.map(|head| head.order);
+            let (row, served) = self.read_upload(bucket, key, pending.upload).await?;
             // Another request finished the completion and created the object. With `overtaken` set,
             // it would have created none.
             if let UploadKind::Upload {
-                state: UploadState::Completed { head, modified, overtaken: false },
+                state: UploadState::Completed { head, modified, outcome_unknown: false },
                 ..
             } = row.kind
             {
                 return Ok(PutReceipt { head: head.head(key, modified), served });
             }
-            base = standing;
+            base = current;
         }
     }
 
@@ -401,83 +424,85 @@ impl Uploads<'_> {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        begun: &Begun,
+        pending: &PendingCompletion,
         base: Option<VersionOrder>,
     ) -> Result<PutReceipt, CatalogError> {
-        let live = begun.live.clone();
+        let live = pending.live.clone();
         // A versioned bucket retains every write, so the base does not matter there. A resuming
         // request still needs the base, because it knows neither the outcome of the first attempt
         // nor whether versioning was enabled at the time.
-        let needs_base = !bucket.is_versioned() || begun.attempt == Attempt::Again;
-        let new = NewHead { object: Some(begun.live.clone()), ..NewHead::default() };
-        let make = move |standing: Option<&ObjectRow>, _: &Bytes| {
-            let stands = standing.map(ObjectRow::first_write);
+        let needs_base = !bucket.is_versioned() || pending.attempt == CompletionAttempt::Resumed;
+        let new = RecordUpdate { object: Some(pending.live.clone()), ..RecordUpdate::default() };
+        let update = move |current: Option<&ObjectRow>, _: &Bytes| {
+            let current_write = current.map(ObjectRow::original_write);
             match is_planted(Mutation::CompleteAgain) {
                 true => Ok(new.clone()),
-                false if is_made_as(standing, &live) => Err(CatalogError::Superseded),
-                false if stands != base && needs_base => Err(CatalogError::ConditionFailed),
+                false if is_same_completion(current, &live) => Err(CatalogError::Superseded),
+                false if current_write != base && needs_base => Err(CatalogError::ConditionFailed),
                 false => Ok(new.clone()),
             }
         };
         let since = match base {
-            None if needs_base => self.since_where_nothing_stands(begun),
+            None if needs_base => self.start_time_for_absent_key(pending),
             // A version must not appear older than its parts, even if this node's clock is wrong.
             // The intent was recorded after the parts and timestamped by a replica with a correct
             // clock.
             _ => {
                 let now = self.catalog.coordinator.site().now();
-                now.max(started(begun.upload)).max(begun.stamp.time)
+                now.max(earliest_version_time(pending.upload)).max(pending.stamp.time)
             }
         };
-        self.catalog.change_head(bucket, key, Arc::new(make), since).await
+        self.catalog.update_object(bucket, key, Arc::new(update), since).await
     }
 
     /// Returns the start time for writing the object to a key that has no record.
     ///
     /// A resuming request cannot detect that the object was created, deleted and purged. It uses
     /// the time of the first step, so that the replicas reject the write in that case.
-    fn since_where_nothing_stands(&self, begun: &Begun) -> HybridTime {
-        match begun.attempt {
-            Attempt::First => self.catalog.coordinator.site().now(),
-            Attempt::Again => begun.stamp.time,
+    fn start_time_for_absent_key(&self, pending: &PendingCompletion) -> HybridTime {
+        match pending.attempt {
+            CompletionAttempt::First => self.catalog.coordinator.site().now(),
+            CompletionAttempt::Resumed => pending.stamp.time,
         }
     }
 
     /// Closes the upload if the replicas rejected its object because the completion started too
     /// long ago.
-    async fn unless_too_late(
+    async fn close_if_too_late(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        begun: &Begun,
-        made: Result<PutReceipt, CatalogError>,
+        pending: &PendingCompletion,
+        result: Result<PutReceipt, CatalogError>,
     ) -> Result<PutReceipt, CatalogError> {
-        if begun.attempt == Attempt::Again && matches!(made, Err(CatalogError::TooSlow { .. })) {
-            self.mark_overtaken(bucket, key, begun).await?;
-            return Err(nobody_can_tell(begun.upload));
+        if pending.attempt == CompletionAttempt::Resumed
+            && matches!(result, Err(CatalogError::TooSlow { .. }))
+        {
+            self.mark_outcome_unknown(bucket, key, pending).await?;
+            return Err(unknown_outcome_error(pending.upload));
         }
-        made
+        result
     }
 
     /// Closes an upload when it is unknown whether its object was created and then overwritten.
-    async fn mark_overtaken(
+    async fn mark_outcome_unknown(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        begun: &Begun,
+        pending: &PendingCompletion,
     ) -> Result<(), CatalogError> {
-        let head = Box::new(begun.live.clone());
+        let head = Box::new(pending.live.clone());
         let modified = self.catalog.coordinator.site().clock.wall();
-        let state = UploadState::Completed { head, modified, overtaken: true };
+        let state = UploadState::Completed { head, modified, outcome_unknown: true };
         let (row, kind) =
-            (upload_row(bucket, key, begun.upload), begun.started.clone().come_to(state));
+            (upload_row(bucket, key, pending.upload), pending.started.clone().with_state(state));
         self.write_upload(bucket, &row, kind, self.catalog.coordinator.site().now()).await.map(drop)
     }
 }
 
 /// Returns the bucket with a consistency level that reads a majority of the replicas, without
 /// fallback nodes.
-fn by_its_owners(bucket: &BucketRecord) -> Cow<'_, BucketRecord> {
+fn without_fallbacks(bucket: &BucketRecord) -> Cow<'_, BucketRecord> {
     match bucket.level.is_sloppy() {
         true => Cow::Owned(BucketRecord { level: Level::Strict, ..bucket.clone() }),
         false => Cow::Borrowed(bucket),
@@ -486,7 +511,7 @@ fn by_its_owners(bucket: &BucketRecord) -> Cow<'_, BucketRecord> {
 
 /// Returns the error for a resumed completion whose base was replaced. The object may have been
 /// created and then overwritten or deleted.
-pub(super) fn nobody_can_tell(upload: UploadId) -> CatalogError {
+pub(super) fn unknown_outcome_error(upload: UploadId) -> CatalogError {
     let reason = format!(
         "cannot determine whether upload {upload} was completed before its key was overwritten; \
          check the key, and upload the object again if necessary"
@@ -495,29 +520,36 @@ pub(super) fn nobody_can_tell(upload: UploadId) -> CatalogError {
 }
 
 /// Returns whether the current object was created by this completion or by a retry of it.
-pub(in crate::catalog) fn is_made_as(standing: Option<&ObjectRow>, live: &LiveObject) -> bool {
-    let object = standing.and_then(|row| row.object.as_ref());
-    object.is_some_and(|object| object.is_made_as(live))
+pub(in crate::catalog) fn is_same_completion(
+    current: Option<&ObjectRow>,
+    live: &StoredObject,
+) -> bool {
+    let object = current.and_then(|row| row.object.as_ref());
+    object.is_some_and(|object| object.is_same_completion(live))
 }
 
 /// Returns whether the current object record shows that the completion has already created its
 /// object.
-fn is_made(bucket: &BucketRecord, head: &StandingHead, begun: &Begun) -> bool {
+fn is_created(bucket: &BucketRecord, head: &CurrentRecord, pending: &PendingCompletion) -> bool {
     if bucket.level.is_sloppy() {
         // The base may have been read from a stale replica, so also compare timestamps.
-        let is_later = Some(head.order) != begun.base && head.stamp > begun.stamp;
-        return head.upload == Some(begun.upload) || is_later;
+        let is_later = Some(head.order) != pending.base && head.stamp > pending.stamp;
+        return head.upload == Some(pending.upload) || is_later;
     }
     // A record on a single replica is not proof, because it could be lost with that replica. A
     // write older than the base has not replaced the base; it only shows that the base was lost.
-    let is_later = Some(head.order) > begun.base;
-    (head.upload == Some(begun.upload) || is_later) && head.held_by == HeldBy::Quorum
+    let is_later = Some(head.order) > pending.base;
+    (head.upload == Some(pending.upload) || is_later) && head.held_by == HeldBy::Quorum
 }
 
 /// Returns whether a resumed completion must wait because a different record is stored on less than
 /// a quorum. In that state the completion can neither report success nor create the object again.
-fn is_unclear(bucket: &BucketRecord, head: &StandingHead, begun: &Begun) -> bool {
-    let is_other = Some(head.order) != begun.base && head.upload != Some(begun.upload);
+fn is_unconfirmed(
+    bucket: &BucketRecord,
+    head: &CurrentRecord,
+    pending: &PendingCompletion,
+) -> bool {
+    let is_other = Some(head.order) != pending.base && head.upload != Some(pending.upload);
     let is_settled = bucket.level.is_sloppy() || head.held_by == HeldBy::Quorum;
-    begun.attempt == Attempt::Again && is_other && !is_settled
+    pending.attempt == CompletionAttempt::Resumed && is_other && !is_settled
 }

@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
 
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
-use crate::catalog::records::PartFacts;
+use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+use crate::catalog::records::PartMetadata;
 use crate::codec::Md5;
 
 /// An error in combining the ETags or checksums of parts.
@@ -14,7 +14,7 @@ use crate::codec::Md5;
 pub(super) enum CompositeError {
     /// A part's ETag is not a hexadecimal MD5 digest.
     #[error("part ETag '{etag}' is not a hexadecimal MD5 digest")]
-    NoMd5 {
+    InvalidEtag {
         /// The invalid ETag.
         etag: String,
     },
@@ -39,7 +39,7 @@ pub(super) enum CompositeError {
 /// `-<parts>`. `etags` are the parts' unquoted hexadecimal ETags, in order.
 ///
 /// # Errors
-/// Returns [`CompositeError::NoMd5`] if an ETag is invalid.
+/// Returns [`CompositeError::InvalidEtag`] if an ETag is invalid.
 pub(super) fn multipart_etag<'a>(
     etags: impl IntoIterator<Item = &'a str>,
 ) -> Result<String, CompositeError> {
@@ -48,7 +48,7 @@ pub(super) fn multipart_etag<'a>(
     for etag in etags {
         let mut raw = [0; 16];
         hex::decode_to_slice(etag, &mut raw)
-            .map_err(|_| CompositeError::NoMd5 { etag: etag.to_owned() })?;
+            .map_err(|_| CompositeError::InvalidEtag { etag: etag.to_owned() })?;
         md5.update(&raw);
         parts += 1;
     }
@@ -65,15 +65,15 @@ pub(super) fn multipart_etag<'a>(
 pub(super) fn combined_checksum(
     algorithm: ChecksumAlgorithm,
     kind: ChecksumKind,
-    parts: &[PartFacts],
+    parts: &[PartMetadata],
 ) -> Result<Checksum, CompositeError> {
-    let raw = |(index, part): (usize, &PartFacts)| {
+    let raw = |(index, part): (usize, &PartMetadata)| {
         raw_sum(algorithm, part).ok_or(CompositeError::NoChecksum { index, algorithm })
     };
     let sums = parts.iter().enumerate().map(raw).collect::<Result<Vec<_>, _>>()?;
     let value = match kind {
         ChecksumKind::Composite => {
-            let sum = Summing::of(algorithm, &sums.concat());
+            let sum = ChecksumHasher::of(algorithm, &sums.concat());
             format!("{}-{}", STANDARD.encode(sum), parts.len())
         }
         ChecksumKind::FullObject => {
@@ -89,12 +89,12 @@ pub(super) fn combined_checksum(
 
 /// Returns whether a client's expected value matches `found`. Like S3, it accepts a composite
 /// checksum with or without the `-<parts>` suffix.
-pub(in crate::catalog) fn is_meant(found: &Checksum, demanded: &str) -> bool {
+pub(in crate::catalog) fn matches_expected(found: &Checksum, expected: &str) -> bool {
     let short = found.value.rsplit_once('-').filter(|_| found.kind == ChecksumKind::Composite);
-    found.value == demanded || short.is_some_and(|(sum, _)| sum == demanded)
+    found.value == expected || short.is_some_and(|(sum, _)| sum == expected)
 }
 
-fn raw_sum(algorithm: ChecksumAlgorithm, part: &PartFacts) -> Option<Vec<u8>> {
+fn raw_sum(algorithm: ChecksumAlgorithm, part: &PartMetadata) -> Option<Vec<u8>> {
     let sum = part.checksums().find(|sum| sum.algorithm == algorithm)?;
     STANDARD.decode(&sum.value).ok().filter(|raw| raw.len() == algorithm.width())
 }
@@ -111,15 +111,15 @@ mod tests {
     use proptest::prelude::{prop_assert_eq, proptest};
 
     use super::{
-        Checksum, ChecksumAlgorithm, ChecksumKind, CompositeError, PartFacts, Summing,
-        combined_checksum, is_meant, multipart_etag,
+        Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind, CompositeError, PartMetadata,
+        combined_checksum, matches_expected, multipart_etag,
     };
 
     const CRCS: [ChecksumAlgorithm; 3] =
         [ChecksumAlgorithm::Crc32, ChecksumAlgorithm::Crc32c, ChecksumAlgorithm::Crc64Nvme];
 
     fn sum(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Checksum {
-        let value = STANDARD.encode(Summing::of(algorithm, bytes));
+        let value = STANDARD.encode(ChecksumHasher::of(algorithm, bytes));
         Checksum { algorithm, kind: ChecksumKind::FullObject, value }
     }
 
@@ -127,9 +127,9 @@ mod tests {
     fn parts<'a>(
         algorithm: ChecksumAlgorithm,
         bodies: impl IntoIterator<Item = &'a [u8]>,
-    ) -> Vec<PartFacts> {
+    ) -> Vec<PartMetadata> {
         let part = |(number, bytes): (u16, &[u8])| {
-            PartFacts::new(number, bytes.len() as u64, vec![sum(algorithm, bytes)])
+            PartMetadata::new(number, bytes.len() as u64, vec![sum(algorithm, bytes)])
         };
         (1..).zip(bodies).map(part).collect()
     }
@@ -143,11 +143,11 @@ mod tests {
         ]);
 
         assert_eq!(etag.as_deref(), Ok("96e024ba2074fe77e8e965ba43a704be-2"));
-        assert!(matches!(multipart_etag(["x"]), Err(CompositeError::NoMd5 { .. })));
+        assert!(matches!(multipart_etag(["x"]), Err(CompositeError::InvalidEtag { .. })));
     }
 
     #[test]
-    fn a_composite_is_the_sum_of_the_sums() {
+    fn composite_checksum_covers_the_part_checksums() {
         let made = |algorithm| {
             let parts = parts(algorithm, [&b"a"[..], b"b"]);
             combined_checksum(algorithm, ChecksumKind::Composite, &parts).unwrap()
@@ -155,16 +155,16 @@ mod tests {
         let whole = made(ChecksumAlgorithm::Sha256);
 
         assert_eq!(whole.value, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2");
-        assert!(is_meant(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2"));
-        assert!(is_meant(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo="));
-        assert!(!is_meant(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-3"));
+        assert!(matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2"));
+        assert!(matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo="));
+        assert!(!matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-3"));
         // Computed with Python's hashlib and AWS's awscrt.
         assert_eq!(made(ChecksumAlgorithm::Md5).value, "luAkuiB0/nfo6WW6Q6cEvg==-2");
         assert_eq!(made(ChecksumAlgorithm::XxHash128).value, "O/6EKdp3RKrIWxqRlv46xg==-2");
     }
 
     #[test]
-    fn a_whole_hash_and_a_part_without_checksum_do_not_combine() {
+    fn combining_fails_for_full_object_hashes_and_missing_checksums() {
         for algorithm in ChecksumAlgorithm::ALL {
             let parts = parts(algorithm, [&b"a"[..]]);
             let whole = combined_checksum(algorithm, ChecksumKind::FullObject, &parts);
@@ -178,7 +178,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn crcs_of_parts_combine_to_the_crc_of_the_whole(bodies: Vec<Vec<u8>>) {
+        fn part_crcs_combine_to_the_full_object_crc(bodies: Vec<Vec<u8>>) {
             for algorithm in CRCS {
                 let parts = parts(algorithm, bodies.iter().map(Vec::as_slice));
 

@@ -25,108 +25,113 @@ use bytes::Bytes;
 
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{NewHead, PutReceipt};
-use crate::catalog::keys::upload_row;
-use crate::catalog::objects::new_bytes;
-use crate::catalog::rows::{LiveObject, ObjectRow, Progress, UploadKind, UploadRow, UploadState};
-use crate::catalog::versions::started;
+use crate::catalog::object_record::{PutReceipt, RecordUpdate};
+use crate::catalog::objects::extent_write_params;
+use crate::catalog::row_keys::upload_row;
+use crate::catalog::rows::{
+    AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
+};
+use crate::catalog::versions::earliest_version_time;
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
 use crate::env::probe;
+use crate::registry::BucketRecord;
 use crate::replication::{Outcome, RowKey};
 use crate::types::{Key, OperationId, UploadId};
 
-use super::assembly::Completion;
-use super::completion::{Started, is_made_as, nobody_can_tell};
+use super::assembly::CompletionRequest;
+use super::completion::{UploadProperties, is_same_completion, unknown_outcome_error};
 use super::handle::Uploads;
 
 /// The maximum number of conditional attempts recorded per upload. Most failing attempts stop at
 /// the initial check and are not recorded.
-const NOTES_MAX: usize = 256;
+const ATTEMPTS_MAX: usize = 256;
 
 /// The object to create and its precondition.
-struct Wanted<'a> {
+struct ConditionalObject<'a> {
     upload: UploadId,
-    live: &'a LiveObject,
+    live: &'a StoredObject,
     condition: WriteCondition,
     /// The start time of the completion.
-    begun: HybridTime,
+    started_at: HybridTime,
 }
 
 /// The data with which a completion registers its attempt in the upload's row.
-struct Note {
+struct AttemptRecord {
     row: RowKey,
     /// The upload in the open state in which it was read.
     upload: UploadKind,
     operation: OperationId,
     /// The start time of the completion.
-    begun: HybridTime,
+    started_at: HybridTime,
 }
 
 impl Uploads<'_> {
-    /// Creates the object in a single step if the precondition holds. `notes` is the number of
+    /// Creates the object in a single step if the precondition holds. `attempt_count` is the number of
     /// attempts that the upload has already recorded.
-    pub(super) async fn complete_at_once(
+    pub(super) async fn complete_conditionally(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: Started,
-        notes: usize,
-        asked: Completion,
+        started: UploadProperties,
+        attempt_count: usize,
+        request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
-        if notes >= NOTES_MAX {
+        if attempt_count >= ATTEMPTS_MAX {
             let reason = format!(
                 "too many conditional completions of upload {upload} have failed; start a new \
                  upload"
             );
             return Err(CatalogError::Refused { reason });
         }
-        let refusal =
-            match self.catalog.check_condition(bucket, key, &asked.condition, Some(upload)).await {
+        let rejection =
+            match self.catalog.check_condition(bucket, key, &request.condition, Some(upload)).await
+            {
                 // A retry may have created the object as a version that is no longer current.
-                Err(refusal @ (CatalogError::ConditionFailed | CatalogError::NoSuchKey))
+                Err(rejection @ (CatalogError::ConditionFailed | CatalogError::NoSuchKey))
                     if bucket.is_versioned() =>
                 {
-                    Some(refusal)
+                    Some(rejection)
                 }
                 checked => checked.map(|()| None)?,
             };
-        let begun = self.catalog.coordinator.site().now();
-        let (live, extents) = self.assemble(bucket, key, upload, &started.object, &asked).await?;
-        if let Some(refusal) = refusal
-            && self.catalog.version_made_of(bucket, key, &live).await?.is_none()
+        let started_at = self.catalog.coordinator.site().now();
+        let (live, extents) = self.assemble(bucket, key, upload, &started.object, &request).await?;
+        if let Some(rejection) = rejection
+            && self.catalog.version_of_completion(bucket, key, &live).await?.is_none()
         {
-            return Err(refusal);
+            return Err(rejection);
         }
-        let bytes = new_bytes(bucket, key, begun);
-        let live = LiveObject { body: self.catalog.place(bytes, extents).await?, ..live };
+        let bytes = extent_write_params(bucket, key, started_at);
+        let live = StoredObject { body: self.catalog.place(bytes, extents).await?, ..live };
         let operation = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
         let row = upload_row(bucket, key, upload);
-        let open = started.clone().come_to(UploadState::Open);
-        let note = Note { row, upload: open, operation, begun };
-        let wanted = Wanted { upload, live: &live, condition: asked.condition, begun };
-        let receipt = self.make_noted(bucket, key, wanted, note).await?;
+        let open = started.clone().with_state(UploadState::Open);
+        let attempt = AttemptRecord { row, upload: open, operation, started_at };
+        let target =
+            ConditionalObject { upload, live: &live, condition: request.condition, started_at };
+        let receipt = self.create_with_attempt(bucket, key, target, attempt).await?;
         probe::crash_point("object created conditionally, upload not marked");
         // Mark the upload before responding. Otherwise an in-flight retry could create the object
         // again.
         self.mark_completed(bucket, key, upload, started, live, &receipt)
             .await
-            .map_err(CatalogError::after_a_durable_step)?;
+            .map_err(CatalogError::after_durable_step)?;
         Ok(receipt)
     }
 
     /// Registers the attempt in the upload's row, then tries to create the object.
-    async fn make_noted(
+    async fn create_with_attempt(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        wanted: Wanted<'_>,
-        note: Note,
+        target: ConditionalObject<'_>,
+        attempt: AttemptRecord,
     ) -> Result<PutReceipt, CatalogError> {
-        let upload = wanted.upload;
-        let made = match self.note_progress(bucket, &note, Progress::UnderWay).await {
-            Ok(()) => self.make_if(bucket, key, wanted).await,
+        let upload = target.upload;
+        let result = match self.record_progress(bucket, &attempt, AttemptProgress::InProgress).await
+        {
+            Ok(()) => self.create_if(bucket, key, target).await,
             // No round was started, so no object was created, whether or not the registration was
             // stored.
             Err(CatalogError::Unavailable { reason, .. }) => {
@@ -134,61 +139,64 @@ impl Uploads<'_> {
             }
             Err(error) => Err(error),
         };
-        if made.as_ref().is_err_and(has_made_nothing)
-            && let Err(error) = self.note_progress(bucket, &note, Progress::Failed).await
+        if result.as_ref().is_err_and(is_definite_failure)
+            && let Err(error) =
+                self.record_progress(bucket, &attempt, AttemptProgress::Failed).await
         {
             // A later abort will time out waiting for this attempt and report an unknown outcome.
             tracing::debug!(%upload, %error, "failed to record the failure of a conditional completion");
         }
-        made
+        result
     }
 
     /// Records the attempt's progress in the upload's row.
-    async fn note_progress(
+    async fn record_progress(
         &self,
         bucket: &BucketRecord,
-        note: &Note,
-        progress: Progress,
+        attempt: &AttemptRecord,
+        progress: AttemptProgress,
     ) -> Result<(), CatalogError> {
-        let make = |bucket: &BucketRecord| UploadRow {
-            conditional: BTreeMap::from([(note.operation, progress)]),
-            ..UploadRow::new(bucket, note.upload.clone())
+        let update = |bucket: &BucketRecord| UploadRow {
+            conditional: BTreeMap::from([(attempt.operation, progress)]),
+            ..UploadRow::new(bucket, attempt.upload.clone())
         };
         // Use the completion's start time, so that this write cannot resurrect an upload that was
         // deleted and purged.
         self.catalog
-            .write_current(bucket, &note.row, make, &Bytes::new(), note.begun)
+            .write_current(bucket, &attempt.row, update, &Bytes::new(), attempt.started_at)
             .await
             .map(drop)
     }
 
     /// Creates the object if the precondition holds, unless a retry of the request has already
     /// created it.
-    async fn make_if(
+    async fn create_if(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        Wanted { upload, live, condition, begun }: Wanted<'_>,
+        ConditionalObject { upload, live, condition, started_at }: ConditionalObject<'_>,
     ) -> Result<PutReceipt, CatalogError> {
         let site = self.catalog.coordinator.site();
-        let until = self.catalog.patience_ends();
+        let deadline = self.catalog.retry_deadline();
         loop {
             // Read the object record before the upload. A request that creates the object marks the
             // upload before it responds, so any later write produces a record that differs from
             // this one.
-            let standing = self.catalog.read_head(bucket, key).await?.row;
-            let (noted, _) = self.read_upload(bucket, key, upload).await?;
+            let current = self.catalog.read_object_row(bucket, key).await?.row;
+            let (upload_record, _) = self.read_upload(bucket, key, upload).await?;
             // The attempt was registered after all parts, and timestamped by a replica with a
             // correct clock.
-            let noted_at = noted.version.stamp.time;
-            match noted.kind {
+            let registered_at = upload_record.version.stamp.time;
+            match upload_record.kind {
                 UploadKind::Upload {
-                    state: UploadState::Completed { head, overtaken, .. },
+                    state: UploadState::Completed { head, outcome_unknown: overtaken, .. },
                     ..
                 } => {
                     return match overtaken {
-                        true => Err(nobody_can_tell(upload)),
-                        false if head.is_made_as(live) => self.made_before(bucket, key, live).await,
+                        true => Err(unknown_outcome_error(upload)),
+                        false if head.is_same_completion(live) => {
+                            self.receipt_of_existing(bucket, key, live).await
+                        }
                         false => Err(CatalogError::NoSuchUpload),
                     };
                 }
@@ -199,50 +207,52 @@ impl Uploads<'_> {
                     ..
                 }
                 | UploadKind::Part { .. }
-                | UploadKind::Gone => return Err(CatalogError::NoSuchUpload),
+                | UploadKind::Tombstone => return Err(CatalogError::NoSuchUpload),
                 UploadKind::Upload { .. } => {}
             }
-            if !is_made_as(standing.as_ref(), live)
-                && let Err(refusal) = condition.judge(standing.as_ref())
+            if !is_same_completion(current.as_ref(), live)
+                && let Err(rejection) = condition.evaluate(current.as_ref())
             {
-                return match self.catalog.version_made_of(bucket, key, live).await? {
-                    Some(_) => self.made_before(bucket, key, live).await,
-                    None => Err(refusal),
+                return match self.catalog.version_of_completion(bucket, key, live).await? {
+                    Some(_) => self.receipt_of_existing(bucket, key, live).await,
+                    None => Err(rejection),
                 };
             }
-            let seen = standing.as_ref().map(ObjectRow::first_write);
+            let seen = current.as_ref().map(ObjectRow::original_write);
             // In a versioned bucket, an object created earlier is found among the versions.
             let may_differ = bucket.is_versioned();
-            let new = NewHead { object: Some(live.clone()), ..NewHead::default() };
+            let new = RecordUpdate { object: Some(live.clone()), ..RecordUpdate::default() };
             let (live_again, condition) = (live.clone(), condition.clone());
-            let make = move |standing: Option<&ObjectRow>, _: &Bytes| {
-                if is_made_as(standing, &live_again) {
+            let update = move |current: Option<&ObjectRow>, _: &Bytes| {
+                if is_same_completion(current, &live_again) {
                     return Err(CatalogError::Superseded);
                 }
-                condition.judge(standing)?;
-                match may_differ || standing.map(ObjectRow::first_write) == seen {
+                condition.evaluate(current)?;
+                match may_differ || current.map(ObjectRow::original_write) == seen {
                     true => Ok(new.clone()),
                     false => Err(CatalogError::Overtaken),
                 }
             };
             // A version must not appear older than its parts, even if this node's clock is wrong.
-            let since = begun.max(started(upload)).max(noted_at);
-            match self.catalog.change_head(bucket, key, Arc::new(make), since).await {
-                Err(CatalogError::Superseded) => return self.made_before(bucket, key, live).await,
+            let since = started_at.max(earliest_version_time(upload)).max(registered_at);
+            match self.catalog.update_object(bucket, key, Arc::new(update), since).await {
+                Err(CatalogError::Superseded) => {
+                    return self.receipt_of_existing(bucket, key, live).await;
+                }
                 // The current object has changed, so evaluate the condition again.
                 Err(CatalogError::ConditionFailed | CatalogError::Overtaken)
-                    if site.clock.monotonic() < until =>
+                    if site.clock.monotonic() < deadline =>
                 {
-                    self.catalog.pause_after_overtaking().await;
+                    self.catalog.back_off().await;
                 }
-                made => return made,
+                result => return result,
             }
         }
     }
 }
 
 /// Returns whether `error` guarantees that the attempt has not created the object and never will.
-fn has_made_nothing(error: &CatalogError) -> bool {
+fn is_definite_failure(error: &CatalogError) -> bool {
     !matches!(
         error,
         CatalogError::Unavailable { outcome: Outcome::Unknown, .. }

@@ -24,21 +24,21 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use crate::catalog::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::PutReceipt;
-use crate::catalog::keys::upload_row;
-use crate::catalog::object_keys::refuse_old_members;
+use crate::catalog::object_keys::require_encryption_support;
+use crate::catalog::object_record::PutReceipt;
 use crate::catalog::objects::ByteStream;
 use crate::catalog::records::{LateKey, NewObject, PartSummary, UploadSummary};
+use crate::catalog::row_keys::upload_row;
 use crate::catalog::rows::{UploadKind, UploadState};
 use crate::cipher::Salt;
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::Outcome;
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
-use super::parts::{NamedPart, NewPart, StoredPart};
+use super::parts::{CompletedPart, NewPart, StoredPart};
 
-fn retry(upload: UploadId) -> CatalogError {
+fn retry_error(upload: UploadId) -> CatalogError {
     let reason = format!(
         "upload {upload} is being encrypted because a part is a copy of an encrypted object; retry the request"
     );
@@ -73,7 +73,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         UploadSummary { key, upload, initiated, object }: UploadSummary,
     ) -> Result<UploadSummary, CatalogError> {
-        refuse_old_members(&self.catalog.coordinator)?;
+        require_encryption_support(&self.catalog.coordinator)?;
         if bucket.level.is_sloppy() {
             // An older node could complete the upload from a stale row, and serve the encrypted bytes as they are.
             self.catalog
@@ -85,17 +85,17 @@ impl Uploads<'_> {
             // An older release created the upload.
             _ => Salt::new(*upload.as_bytes()),
         };
-        let under = self.catalog.directory.usual_key().await?;
+        let master_key = self.catalog.directory.usual_key().await?;
         let encryption =
-            Some(Box::new(self.catalog.derive_encryption(bucket, &key, &under, seed)?));
-        let late_key = Some(LateKey::Derived(under.generation));
+            Some(Box::new(self.catalog.derive_encryption(bucket, &key, &master_key, seed)?));
+        let late_key = Some(LateKey::Derived(master_key.generation));
         let object = NewObject { encryption, late_key, ..object };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
         let (row, begun) =
             (upload_row(bucket, &key, upload), self.catalog.coordinator.site().now());
         let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
         let open = written.summary(&key, upload).ok_or(CatalogError::NoSuchUpload)?;
-        if open.object.encryption.is_some() { Ok(open) } else { Err(retry(upload)) }
+        if open.object.encryption.is_some() { Ok(open) } else { Err(retry_error(upload)) }
     }
 
     /// Checks that all encrypted parts use the key in `object`, which is the upload as the
@@ -112,7 +112,7 @@ impl Uploads<'_> {
             if open.object.encryption.is_none() {
                 Box::pin(self.encrypt_upload(bucket, open)).await?;
             }
-            return Err(retry(upload));
+            return Err(retry_error(upload));
         }
         // A part that an older node stored has no generation.
         let has_other_key = |part: &&StoredPart| {
@@ -130,15 +130,15 @@ impl Uploads<'_> {
         &self,
         bucket: &BucketRecord,
         mut open: UploadSummary,
-        named: &[NamedPart],
+        listed: &[CompletedPart],
     ) -> Result<(), CatalogError> {
         self.catalog.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
         let stored =
             self.scan_parts(bucket, &open.key, open.upload, 0, usize::from(u16::MAX)).await?;
         for StoredPart { summary, body, salt, .. } in stored {
-            let is_named =
-                |part: &NamedPart| part.number == summary.number && part.etag == summary.etag;
-            if salt.is_some() || !named.iter().any(is_named) {
+            let is_listed =
+                |part: &CompletedPart| part.number == summary.number && part.etag == summary.etag;
+            if salt.is_some() || !listed.iter().any(is_listed) {
                 continue;
             }
             let extents = self.catalog.extents_of(bucket, &body).await?;

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::{after_upload, upload_of, uploads_prefix};
 use crate::catalog::records::{PartSummary, UploadSummary};
+use crate::catalog::row_keys::{after_upload, parse_upload_key, uploads_prefix};
 use crate::catalog::rows::UploadRow;
 use crate::codec::decode_format;
-use crate::directory::{BucketRecord, shards};
+use crate::registry::{BucketRecord, shards};
 use crate::replication::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
 use crate::types::{Key, UploadId};
 
@@ -126,7 +126,7 @@ impl Uploads<'_> {
                 let Some(summary) = open_upload(&entry)? else {
                     continue;
                 };
-                if !take_upload(request, &mut page, &mut skipped, summary) {
+                if !add_to_page(request, &mut page, &mut skipped, summary) {
                     return Ok(page);
                 }
             }
@@ -143,7 +143,7 @@ fn open_upload(entry: &ScanEntry) -> Result<Option<UploadSummary>, CatalogError>
         return Ok(None);
     };
     let row = decode_format::<UploadRow>(record)?;
-    Ok(upload_of(sort).and_then(|(key, upload)| row.summary(&key, upload)))
+    Ok(parse_upload_key(sort).and_then(|(key, upload)| row.summary(&key, upload)))
 }
 
 /// Returns the common prefix with which the previous page ended, if any.
@@ -161,7 +161,7 @@ fn common_prefix_of(request: &ListUploads, key: &[u8]) -> Option<Bytes> {
 }
 
 /// Adds an upload, or its common prefix, to the page. Returns `false` if the page is full.
-fn take_upload(
+fn add_to_page(
     request: &ListUploads,
     page: &mut UploadsPage,
     skipped: &mut Option<Bytes>,

@@ -18,25 +18,25 @@
 use bytes::Bytes;
 
 use crate::catalog::body::BodySource;
-use crate::catalog::checksum::{Checksum, apart};
+use crate::catalog::checksum::{Checksum, split_by_compatibility};
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::PutReceipt;
-use crate::catalog::keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::catalog::locks::ObjectLock;
+use crate::catalog::object_record::PutReceipt;
 use crate::catalog::objects::StoredBody;
-use crate::catalog::quota_ledger::LetIn;
+use crate::catalog::quota_ledger::QuotaReservation;
 use crate::catalog::records::{
-    LateKey, NewObject, ObjectHead, ObjectSettings, PartSummary, UploadSummary,
+    LateKey, NewObject, ObjectRecord, ObjectSettings, PartSummary, UploadSummary,
 };
-use crate::catalog::rows::{BodyPlace, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::Copies;
-use crate::catalog::versions::CLOCKS_DIFFER_MAX;
+use crate::catalog::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
+use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
+use crate::catalog::service::ReplicationParams;
+use crate::catalog::versions::CLOCK_SKEW_MAX;
 use crate::causality::HybridTime;
 use crate::cipher::{Salt, WrappingKey};
 use crate::codec::decode_format;
-use crate::directory::settings::Amount;
-use crate::directory::{BucketRecord, routing_of};
+use crate::registry::settings::StorageAmount;
+use crate::registry::{BucketRecord, routing_of};
 use crate::replication::{
     ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
@@ -46,7 +46,7 @@ use super::handle::Uploads;
 
 /// A part as listed in a completion request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamedPart {
+pub struct CompletedPart {
     /// The part number.
     pub number: u16,
     /// The ETag, without quotes.
@@ -73,7 +73,7 @@ impl From<u16> for NewPart {
 /// A stored part.
 pub(super) struct StoredPart {
     pub(in crate::catalog) summary: PartSummary,
-    pub(in crate::catalog) body: BodyPlace,
+    pub(in crate::catalog) body: BodyLocation,
     pub(in crate::catalog) salt: Option<Salt>,
     pub(in crate::catalog) late_generation: Option<u32>,
 }
@@ -82,7 +82,7 @@ pub(super) struct StoredPart {
 pub(super) struct UncommittedPart {
     body: StoredBody,
     /// The start time, taken before the first byte was stored.
-    begun: HybridTime,
+    started_at: HybridTime,
 }
 
 impl Uploads<'_> {
@@ -110,23 +110,24 @@ impl Uploads<'_> {
         self.catalog.code_of(class, bucket)?;
         let seed = || LateKey::Seed(Salt::new(site.entropy.next_id()));
         let late_key = object.encryption.is_none().then(seed);
-        let object = NewObject { class: Some(class), late_key, ..object.kept() };
+        let object = NewObject { class: Some(class), late_key, ..object.into_stored() };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
         let row = upload_row(bucket, &key, upload);
         let (_, served) = self.write_upload(bucket, &row, kind, site.now()).await?;
         Ok((upload, served))
     }
 
-    /// Writes the row of an upload or a part. `begun` is the start time of the request.
+    /// Writes the row of an upload or a part. `started_at` is the start time of the request.
     pub(super) async fn write_upload(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
         kind: UploadKind,
-        begun: HybridTime,
+        started_at: HybridTime,
     ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
-        let make = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
-        let receipt = self.catalog.write_current(bucket, row, make, &Bytes::new(), begun).await?;
+        let build = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
+        let receipt =
+            self.catalog.write_current(bucket, row, build, &Bytes::new(), started_at).await?;
         Ok((decode_format(&receipt.record)?, receipt.served))
     }
 
@@ -137,7 +138,8 @@ impl Uploads<'_> {
         upload: UploadId,
     ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let read = self.catalog.read(&row, Copies::of(bucket), ReadDetail::Record).await?;
+        let read =
+            self.catalog.read(&row, ReplicationParams::of(bucket), ReadDetail::Record).await?;
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
     }
 
@@ -204,16 +206,17 @@ impl Uploads<'_> {
         self.catalog
             .open_key(bucket, &open.key, &mut open.object.encryption, clients_key.as_ref())
             .await?;
-        let announced = body.length();
-        let amount = |bytes| Amount { bytes, objects: 0 };
-        let reserved = self.catalog.let_in(bucket, amount(announced.unwrap_or(0))).await?;
+        let declared_length = body.length();
+        let amount = |bytes| StorageAmount { bytes, objects: 0 };
+        let reservation =
+            self.catalog.reserve_quota(bucket, amount(declared_length.unwrap_or(0))).await?;
         let stored = self.store_part(bucket, &open, body).await?;
-        let rest = match announced {
+        let size_reservation = match declared_length {
             Some(_) => None,
-            None => Some(self.catalog.let_in(bucket, amount(stored.body.size)).await?),
+            None => Some(self.catalog.reserve_quota(bucket, amount(stored.body.size)).await?),
         };
         let receipt = self.commit_part(bucket, &open, number, stored).await?;
-        rest.into_iter().chain([reserved]).for_each(LetIn::done);
+        size_reservation.into_iter().chain([reservation]).for_each(QuotaReservation::done);
         Ok(receipt)
     }
 
@@ -224,18 +227,19 @@ impl Uploads<'_> {
         open: &UploadSummary,
         body: &mut dyn BodySource,
     ) -> Result<UncommittedPart, CatalogError> {
-        let _one_of_many = self.catalog.bodies.try_acquire()?;
+        let _body_permit = self.catalog.bodies.try_acquire()?;
         // Another node's clock will timestamp the version, so this node's clock must not be far
         // ahead.
-        self.catalog.coordinator.site().check_clock_lead(CLOCKS_DIFFER_MAX / 2)?;
-        let begun = self.catalog.coordinator.site().start_time();
+        self.catalog.coordinator.site().check_clock_lead(CLOCK_SKEW_MAX / 2)?;
+        let started_at = self.catalog.coordinator.site().start_time();
         // Parts of any size are stored as standalone extents, so that a completion only has to
         // reference them.
         let class = open.object.class.unwrap_or_default();
-        let bytes = self.catalog.new_bytes_of(class, bucket, &open.key, begun)?;
+        let bytes =
+            self.catalog.extent_write_params_for_class(class, bucket, &open.key, started_at)?;
         let encryption = open.object.encryption.clone();
         let body = self.catalog.stream_body(bytes, Vec::new(), body, encryption).await?;
-        Ok(UncommittedPart { body, begun })
+        Ok(UncommittedPart { body, started_at })
     }
 
     /// Commits stored data as the part with the given number by writing the part's row.
@@ -244,10 +248,10 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         open: &UploadSummary,
         part: u16,
-        UncommittedPart { body: stored, begun }: UncommittedPart,
+        UncommittedPart { body: stored, started_at }: UncommittedPart,
     ) -> Result<PutReceipt, CatalogError> {
         let (key, upload) = (&open.key, open.upload);
-        let (checksums, later_checksums) = apart(stored.checksums);
+        let (checksums, later_checksums) = split_by_compatibility(stored.checksums);
         let kind = UploadKind::Part {
             size: stored.size,
             etag: stored.etag,
@@ -258,12 +262,12 @@ impl Uploads<'_> {
             late_generation: open.object.late_generation(),
         };
         let row = part_row(bucket, key, upload, part);
-        let (record, served) = self.write_upload(bucket, &row, kind, begun).await?;
+        let (record, served) = self.write_upload(bucket, &row, kind, started_at).await?;
         // Fail if the upload was closed in the meantime, because the part then belongs to no
         // upload.
-        self.get(bucket, key, upload).await.map_err(CatalogError::after_a_durable_step)?;
+        self.get(bucket, key, upload).await.map_err(CatalogError::after_durable_step)?;
         let summary = record.part(part).ok_or(CatalogError::NoSuchUpload)?;
-        let head = ObjectHead {
+        let head = ObjectRecord {
             key: key.clone(),
             version: None,
             size: summary.size,

@@ -1,14 +1,14 @@
 //! The entry point to the key-value store.
 
 use crate::catalog::service::{BodyLimiter, Catalog};
-use crate::directory::Directory;
+use crate::registry::Registry;
 use crate::replication::Coordinator;
 
 /// Operations on the keys of the key-value API.
 #[derive(Clone, Copy)]
 pub struct KvStore<'a> {
     pub(super) coordinator: &'a Coordinator,
-    pub(super) directory: &'a Directory,
+    pub(super) directory: &'a Registry,
     pub(super) bodies: &'a BodyLimiter,
 }
 

@@ -8,13 +8,13 @@ use tokio::sync::SemaphorePermit;
 
 use crate::catalog::encryption_error::EncryptionError;
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::kv_row;
-use crate::catalog::pages::scan_to_something;
-use crate::catalog::service::{Copies, read_row};
+use crate::catalog::pagination::scan_nonempty_page;
+use crate::catalog::row_keys::kv_row;
+use crate::catalog::service::{ReplicationParams, read_row};
 use crate::causality::{CausalContext, Dot, Stamp};
 use crate::codec::{Crc32c, decode_format, encode_format};
-use crate::directory::settings::KvMode;
-use crate::directory::{BucketRecord, shards};
+use crate::registry::settings::KvMode;
+use crate::registry::{BucketRecord, shards};
 use crate::replication::{
     Level, NewWrite, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel,
     TableId,
@@ -108,7 +108,7 @@ impl PartialRead {
 
 /// The result of an acknowledged write.
 #[derive(Clone, Debug)]
-pub struct KvWritten {
+pub struct KvWriteReceipt {
     /// The number of siblings, including tombstones, on the replica that assigned the version.
     pub siblings: usize,
     /// The causal context after the write. It is `None` if other values exist, which the client
@@ -162,8 +162,8 @@ pub struct KvPage {
 
 /// A permit for one request body in flight. Dropping it releases the permit.
 #[derive(Debug)]
-pub struct KvPlace<'a> {
-    _place: SemaphorePermit<'a>,
+pub struct KvBodyPermit<'a> {
+    _permit: SemaphorePermit<'a>,
 }
 
 /// Returns the scope that binds a causal context to its bucket and key.
@@ -208,13 +208,13 @@ impl<'a> KvStore<'a> {
             return self.read_register(bucket, key).await;
         }
         let row = kv_row(bucket, key);
-        let copies = Copies { n: usize::from(bucket.n), level };
+        let copies = ReplicationParams { n: usize::from(bucket.n), level };
         let read = read_row::<KvRow>(self.coordinator, &row, copies, ReadDetail::Record).await?;
         let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
         for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
             match value {
                 Some(value) => {
-                    found.add_value((dot, stamp), self.uncovered_value(bucket, key, &value))?;
+                    found.add_value((dot, stamp), self.decrypt_value(bucket, key, &value))?;
                 }
                 None => found.read.deletions += 1,
             }
@@ -236,7 +236,7 @@ impl<'a> KvStore<'a> {
         key: &Key,
         (level, base): (Level, KvBase),
         value: Bytes,
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         let context = match base {
             base if bucket.settings.kv == KvMode::Strong => {
                 return self.write_register(bucket, key, base, Some(value)).await;
@@ -245,7 +245,7 @@ impl<'a> KvStore<'a> {
             KvBase::Seen(context) => context,
             KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
         };
-        self.kv_write(bucket, key, (level, context), Some(value)).await
+        self.write_sibling(bucket, key, (level, context), Some(value)).await
     }
 
     /// Deletes the state described by `base`. For [`KvBase::Anything`], it deletes the values that
@@ -258,7 +258,7 @@ impl<'a> KvStore<'a> {
         bucket: &BucketRecord,
         key: &Key,
         (level, base): (Level, KvBase),
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         let context = match base {
             base if bucket.settings.kv == KvMode::Strong => {
                 return self.write_register(bucket, key, base, None).await;
@@ -266,7 +266,7 @@ impl<'a> KvStore<'a> {
             KvBase::Seen(context) => context,
             KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
             KvBase::Anything => {
-                let copies = Copies { n: usize::from(bucket.n), level };
+                let copies = ReplicationParams { n: usize::from(bucket.n), level };
                 let found = read_row::<KvRow>(
                     self.coordinator,
                     &kv_row(bucket, key),
@@ -280,27 +280,27 @@ impl<'a> KvStore<'a> {
                     row => {
                         let siblings = row.as_ref().map_or(0, |row| row.siblings.len());
                         let context = row.as_ref().map(KvRow::context);
-                        return Ok(KvWritten { siblings, context, served: found.served });
+                        return Ok(KvWriteReceipt { siblings, context, served: found.served });
                     }
                 }
             }
         };
-        self.kv_write(bucket, key, (level, context), None).await
+        self.write_sibling(bucket, key, (level, context), None).await
     }
 
-    async fn kv_write(
+    async fn write_sibling(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         (level, context): (Level, CausalContext),
         value: Option<Bytes>,
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         let row: RowKey = kv_row(bucket, key);
         let value = match value {
-            Some(value) => Some(self.covered_value(bucket, key, value).await?),
+            Some(value) => Some(self.encrypt_value(bucket, key, value).await?),
             None => None,
         };
-        let record = KvRow::asked((bucket.id, bucket.epoch), context, value);
+        let record = KvRow::from_request((bucket.id, bucket.epoch), context, value);
         let write = NewWrite {
             record: encode_format(&record)?.into(),
             inline: Bytes::new(),
@@ -309,13 +309,13 @@ impl<'a> KvStore<'a> {
             begun: self.coordinator.site().now(),
         };
         let receipt = self.coordinator.write(&row, write).await?;
-        let minted = decode_format::<KvRow>(&receipt.record)?;
-        let siblings = minted.siblings.len();
+        let stored = decode_format::<KvRow>(&receipt.record)?;
+        let siblings = stored.siblings.len();
         // If all other siblings are tombstones, the writer has nothing to read before its next
         // write.
-        let is_alone = minted.values().all(|(value, _)| value.dot == minted.version.dot);
-        let context = is_alone.then(|| minted.context());
-        Ok(KvWritten { siblings, context, served: receipt.served })
+        let is_only_value = stored.values().all(|(value, _)| value.dot == stored.version.dot);
+        let context = is_only_value.then(|| stored.context());
+        Ok(KvWriteReceipt { siblings, context, served: receipt.served })
     }
 
     /// Scans one page of keys in byte order. Consecutive pages do not form a snapshot.
@@ -343,7 +343,7 @@ impl<'a> KvStore<'a> {
             level,
             shown: ScanVisibility::Ordinary,
         };
-        let page = scan_to_something(self.coordinator, query)
+        let page = scan_nonempty_page(self.coordinator, query)
             .await
             .map_err(CatalogError::without_condition)?;
         let entries = page.entries.iter().map(|row| entry(table, row)).collect::<Result<_, _>>()?;
@@ -355,8 +355,8 @@ impl<'a> KvStore<'a> {
     ///
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if no permit is available.
-    pub fn reserve_body(self) -> Result<KvPlace<'a>, CatalogError> {
-        Ok(KvPlace { _place: self.bodies.try_acquire()? })
+    pub fn reserve_body(self) -> Result<KvBodyPermit<'a>, CatalogError> {
+        Ok(KvBodyPermit { _permit: self.bodies.try_acquire()? })
     }
 }
 
@@ -369,14 +369,14 @@ fn entry(table: TableId, entry: &ScanEntry) -> Result<KvEntry, CatalogError> {
         .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
     if table == TableId::Registers {
         let row = decode_format::<RegisterRow>(record)?;
-        let bytes = row.value.as_ref().map_or(0, |value| u64::from(value.text_length()));
+        let bytes = row.value.as_ref().map_or(0, |value| u64::from(value.plaintext_length()));
         return Ok(KvEntry::Key { key, siblings: 1, bytes, stamp: row.stamp() });
     }
     let row = decode_format::<KvRow>(record)?;
     Ok(KvEntry::Key {
         key,
         siblings: row.values().count(),
-        bytes: row.values().map(|(_, value)| u64::from(value.text_length())).sum(),
+        bytes: row.values().map(|(_, value)| u64::from(value.plaintext_length())).sum(),
         stamp: row.version.stamp,
     })
 }
@@ -402,16 +402,16 @@ mod tests {
     use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
     use crate::types::{BucketId, NodeId};
 
-    const HERE: Partition = Partition(3);
-    const FLOOR: HybridTime = HybridTime(50);
+    const PARTITION: Partition = Partition(3);
+    const WATERMARK: HybridTime = HybridTime(50);
     const CLIENT: WritePurpose = WritePurpose::Client { begun: HybridTime(100) };
 
     /// Returns the row that a replica creates for a blind write.
-    fn written(time: u64, held: Option<&KvRow>, value: &'static str) -> KvRow {
+    fn written(time: u64, stored: Option<&KvRow>, value: &'static str) -> KvRow {
         let value = Some(KvValue::new(Bytes::from_static(value.as_bytes())));
         let bucket = (BucketId::from_bytes([9; 16]), 1);
-        let asked = KvRow::asked(bucket, CausalContext::default(), value);
-        asked.minted(held, &mut |current| {
+        let request = KvRow::from_request(bucket, CausalContext::default(), value);
+        request.minted(stored, &mut |current| {
             let node = NodeId::from_bytes([1; 16]);
             let stamp = Stamp { time: HybridTime(time), node };
             Version::succeed(current, Actor { node, boot: 1, stint: time }, stamp, 0)
@@ -419,23 +419,27 @@ mod tests {
     }
 
     /// A replica that receives rows whose versions another replica assigned.
-    struct Owner {
+    struct TestReplica {
         replica: Arc<Replica>,
         standings: Arc<LocalStatus>,
         row: RowKey,
-        _folder: tempfile::TempDir,
+        _directory: tempfile::TempDir,
     }
 
-    impl Owner {
+    impl TestReplica {
         async fn new() -> Self {
-            let folder = tempfile::tempdir().unwrap();
-            let meta = RocksMeta::open(folder.path(), MetaOptions::default()).unwrap();
+            let directory = tempfile::tempdir().unwrap();
+            let meta = RocksMeta::open(directory.path(), MetaOptions::default()).unwrap();
             let tasks = Arc::new(TokioTasks::current());
             let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
             let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-            let seams = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
-            let site =
-                NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
+            let environment = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
+            let site = NodeContext::new(
+                NodeId::from_bytes([2; 16]),
+                1,
+                HybridTime::default(),
+                environment,
+            );
             let layout = LayoutHolder::open(Arc::clone(rows.meta())).unwrap();
             let standings =
                 LocalStatus::open(&rows, &site, DataDirectoryState::Whole, &layout).await.unwrap();
@@ -450,16 +454,16 @@ mod tests {
             });
             let routing = Bytes::from_static(&[7; 18]);
             let row = RowKey { table: TableId::Kv, routing, sort: Bytes::from_static(b"key") };
-            Self { replica, standings, row, _folder: folder }
+            Self { replica, standings, row, _directory: directory }
         }
 
-        async fn take(
+        async fn receive(
             &self,
             purpose: WritePurpose,
             record: &KvRow,
         ) -> Result<(), ReplicationError> {
             let record = Bytes::from(encode_format(record).unwrap());
-            let (row, partition, inline) = (&self.row, HERE, Bytes::new());
+            let (row, partition, inline) = (&self.row, PARTITION, Bytes::new());
             let write = RowWrite {
                 row,
                 partition,
@@ -473,15 +477,16 @@ mod tests {
         }
 
         /// Returns the values that a read from this replica yields.
-        async fn told(&self) -> Result<Vec<Bytes>, ReplicationError> {
-            let held = self.replica.fetch_verified(&self.row, HERE, ReadDetail::Record).await?;
-            let row = decode_format::<KvRow>(&held.record.unwrap()).unwrap();
+        async fn read_values(&self) -> Result<Vec<Bytes>, ReplicationError> {
+            let stored =
+                self.replica.fetch_verified(&self.row, PARTITION, ReadDetail::Record).await?;
+            let row = decode_format::<KvRow>(&stored.record.unwrap()).unwrap();
             Ok(row.values().filter_map(|(_, value)| value.bytes.clone()).collect())
         }
 
         /// Flips one bit of the stored value.
-        async fn rot(&self) {
-            let (key, rows) = (self.row.stored(HERE), self.replica.rows());
+        async fn corrupt_value(&self) {
+            let (key, rows) = (self.row.stored(PARTITION), self.replica.rows());
             let mut row = rows.get(Family::Kv, &key).unwrap().unwrap().to_vec();
             // The value is at the end of the row.
             *row.last_mut().unwrap() ^= 1;
@@ -492,57 +497,57 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_was_minted_on_an_old_disk_brings_back_nothing_that_was_purged() {
-        let owner = Owner::new().await;
-        owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
+    async fn write_from_a_stale_replica_does_not_resurrect_purged_values() {
+        let node = TestReplica::new().await;
+        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
         let purged = written(10, None, "deleted and purged since");
 
-        owner.take(CLIENT, &written(100, Some(&purged), "new")).await.unwrap();
+        node.receive(CLIENT, &written(100, Some(&purged), "new")).await.unwrap();
 
-        assert_eq!(owner.told().await.unwrap(), ["new"]);
+        assert_eq!(node.read_values().await.unwrap(), ["new"]);
     }
 
     #[tokio::test]
-    async fn an_old_value_that_nobody_deleted_stays_beside_a_new_one() {
-        let owner = Owner::new().await;
+    async fn undeleted_old_value_remains_as_a_sibling() {
+        let node = TestReplica::new().await;
         let old = written(10, None, "old");
-        owner.take(WritePurpose::Repair, &old).await.unwrap();
-        owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
+        node.receive(WritePurpose::Repair, &old).await.unwrap();
+        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
 
-        owner.take(CLIENT, &written(100, Some(&old), "new")).await.unwrap();
+        node.receive(CLIENT, &written(100, Some(&old), "new")).await.unwrap();
 
-        assert_eq!(owner.told().await.unwrap(), ["old", "new"]);
+        assert_eq!(node.read_values().await.unwrap(), ["old", "new"]);
     }
 
     #[tokio::test]
-    async fn a_value_that_rotted_is_told_to_nobody_and_replaced_however_old_it_is() {
-        let owner = Owner::new().await;
+    async fn corrupt_value_is_not_served_and_is_repaired_at_any_age() {
+        let node = TestReplica::new().await;
         let old = written(10, None, "old");
-        owner.take(WritePurpose::Repair, &old).await.unwrap();
-        owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
-        owner.rot().await;
+        node.receive(WritePurpose::Repair, &old).await.unwrap();
+        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        node.corrupt_value().await;
 
-        let told = owner.told().await;
+        let read_values = node.read_values().await;
 
-        assert!(matches!(told, Err(ReplicationError::Damaged(_))), "{told:?}");
-        assert_eq!(owner.replica.corrupt_rows().count(), 1, "the row must be queued for repair");
-        owner.take(WritePurpose::Repair, &old).await.unwrap();
-        assert_eq!(owner.told().await.unwrap(), ["old"]);
+        assert!(matches!(read_values, Err(ReplicationError::Damaged(_))), "{read_values:?}");
+        assert_eq!(node.replica.corrupt_rows().count(), 1, "the row must be queued for repair");
+        node.receive(WritePurpose::Repair, &old).await.unwrap();
+        assert_eq!(node.read_values().await.unwrap(), ["old"]);
     }
 
     #[tokio::test]
-    async fn what_rotted_lets_nothing_in_that_was_purged() {
-        let owner = Owner::new().await;
-        owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
-        let anew = written(100, None, "anew");
-        owner.take(WritePurpose::Repair, &anew).await.unwrap();
-        owner.rot().await;
+    async fn repair_of_a_corrupt_row_rejects_purged_values() {
+        let node = TestReplica::new().await;
+        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        let rewritten = written(100, None, "anew");
+        node.receive(WritePurpose::Repair, &rewritten).await.unwrap();
+        node.corrupt_value().await;
         let purged = written(10, None, "deleted and purged since");
 
-        let taken = owner.take(WritePurpose::Repair, &purged.merge(anew.clone())).await;
+        let result = node.receive(WritePurpose::Repair, &purged.merge(rewritten.clone())).await;
 
-        assert!(matches!(taken, Err(ReplicationError::Damaged(_))), "{taken:?}");
-        owner.take(WritePurpose::Repair, &anew).await.unwrap();
-        assert_eq!(owner.told().await.unwrap(), ["anew"]);
+        assert!(matches!(result, Err(ReplicationError::Damaged(_))), "{result:?}");
+        node.receive(WritePurpose::Repair, &rewritten).await.unwrap();
+        assert_eq!(node.read_values().await.unwrap(), ["anew"]);
     }
 }

@@ -24,14 +24,14 @@ use crate::env::{metrics, probe};
 use crate::replication::{Record, TableId, Version};
 use crate::types::BucketId;
 
-static REFUSED: LazyLock<IntCounter> = LazyLock::new(|| {
+static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_kv_siblings_refused_total",
         "Writes rejected with status 409 because the key would have too many siblings.",
     )
 });
 
-static CONCURRENT: LazyLock<IntCounter> = LazyLock::new(|| {
+static SIBLINGS_CREATED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_kv_siblings_made_total",
         "Writes that left a key with more than one sibling on the replica that assigned their \
@@ -89,17 +89,17 @@ struct StoredValue {
 /// A value whose bytes do not match its checksum or length.
 #[derive(Debug, thiserror::Error)]
 #[error("the stored value does not match its checksum")]
-struct DamagedValue;
+struct CorruptValue;
 
 impl TryFrom<StoredValue> for KvValue {
-    type Error = DamagedValue;
+    type Error = CorruptValue;
 
-    fn try_from(stored: StoredValue) -> Result<Self, DamagedValue> {
+    fn try_from(stored: StoredValue) -> Result<Self, CorruptValue> {
         let StoredValue { crc, length, bytes, generation } = stored;
         let intact = bytes
             .as_ref()
             .is_none_or(|bytes| u32::try_from(bytes.len()) == Ok(length) && crc.matches(bytes));
-        if intact { Ok(Self { crc, length, bytes, generation }) } else { Err(DamagedValue) }
+        if intact { Ok(Self { crc, length, bytes, generation }) } else { Err(CorruptValue) }
     }
 }
 
@@ -123,7 +123,7 @@ impl KvValue {
     }
 
     /// Returns the plaintext length, in bytes.
-    pub(crate) fn text_length(&self) -> u32 {
+    pub(crate) fn plaintext_length(&self) -> u32 {
         match self.generation {
             Some(_) => self.length.saturating_sub(WRAPPING_BYTES),
             None => self.length,
@@ -171,7 +171,7 @@ impl Format for KvRow {
 impl KvRow {
     /// Creates the row for a client's write. Until a version is assigned, `version` carries the
     /// client's causal context.
-    pub(crate) fn asked(
+    pub(crate) fn from_request(
         (bucket, bucket_epoch): (BucketId, u64),
         context: CausalContext,
         value: Option<KvValue>,
@@ -194,7 +194,7 @@ impl KvRow {
     }
 
     fn value_bytes(&self) -> usize {
-        self.values().map(|(_, value)| value.text_length() as usize).sum()
+        self.values().map(|(_, value)| value.plaintext_length() as usize).sum()
     }
 
     /// For each sibling in both rows, adopts the value from `other` if it uses a later key
@@ -282,16 +282,16 @@ impl Record for KvRow {
     fn refusal(&self, current: Option<&Self>) -> Option<String> {
         let count = self.siblings.len();
         if count <= SIBLINGS_MAX && self.value_bytes() <= SIBLING_BYTES_MAX {
-            CONCURRENT.inc_by(u64::from(count > 1));
+            SIBLINGS_CREATED.inc_by(u64::from(count > 1));
             return None;
         }
-        REFUSED.inc();
-        let held = current.map_or((0, 0), |held| (held.siblings.len(), held.value_bytes()));
+        REJECTED_WRITES.inc();
+        let stored = current.map_or((0, 0), |stored| (stored.siblings.len(), stored.value_bytes()));
         Some(format!(
             "too many concurrent values (count: {}, total bytes: {}); a key may have at most \
              {SIBLINGS_MAX} values and {SIBLING_BYTES_MAX} bytes. Read the key and write with \
              the returned context",
-            held.0, held.1
+            stored.0, stored.1
         ))
     }
 
@@ -314,23 +314,23 @@ impl Record for KvRow {
         written.min().unwrap_or(self.version.stamp.time)
     }
 
-    fn above(mut self, held: Option<&Self>, floor: HybridTime) -> Self {
+    fn above(mut self, stored: Option<&Self>, watermark: HybridTime) -> Self {
         let holds = |dot: Dot| {
-            held.is_some_and(|held| held.siblings.iter().any(|sibling| sibling.dot == dot))
+            stored.is_some_and(|stored| stored.siblings.iter().any(|sibling| sibling.dot == dot))
         };
         // Keep the version vector. It covers the omitted siblings, so replicas that merge this row
         // drop them too.
-        self.siblings.retain(|sibling| sibling.stamp.time > floor || holds(sibling.dot));
+        self.siblings.retain(|sibling| sibling.stamp.time > watermark || holds(sibling.dot));
         self
     }
 
-    fn stood_in(&self, damaged: &[u8], floor: HybridTime) -> bool {
+    fn stood_in(&self, corrupt: &[u8], watermark: HybridTime) -> bool {
         // The dots may still be readable even though a value is corrupt.
-        let named = Field::of::<Self>(damaged, "b")
+        let named = Field::of::<Self>(corrupt, "b")
             .and_then(|field| decode_message::<Vec<KvSibling<IgnoredAny>>>(field.value).ok())
             .unwrap_or_default();
-        let mut old = self.siblings.iter().filter(|sibling| sibling.stamp.time <= floor);
-        old.all(|sibling| named.iter().any(|standing| standing.dot == sibling.dot))
+        let mut old = self.siblings.iter().filter(|sibling| sibling.stamp.time <= watermark);
+        old.all(|sibling| named.iter().any(|readable| readable.dot == sibling.dot))
     }
 
     fn is_tombstone(&self) -> bool {
@@ -360,7 +360,7 @@ mod tests {
     const BUCKET: (BucketId, u64) = (BucketId::from_bytes([9; 16]), 1);
 
     /// Returns a version generator for a replica with a single actor and its own clock.
-    fn mint_at(node: u8, wall: u64) -> impl FnMut(Option<&Version>) -> Version {
+    fn version_generator(node: u8, wall: u64) -> impl FnMut(Option<&Version>) -> Version {
         move |current| {
             let node = NodeId::from_bytes([node; 16]);
             let seen = current.map_or(0, |current| current.stamp.time.0);
@@ -369,9 +369,9 @@ mod tests {
         }
     }
 
-    fn put(held: Option<&KvRow>, node: u8, context: CausalContext, value: &str) -> KvRow {
+    fn put(stored: Option<&KvRow>, node: u8, context: CausalContext, value: &str) -> KvRow {
         let value = Some(KvValue::new(Bytes::copy_from_slice(value.as_bytes())));
-        KvRow::asked(BUCKET, context, value).minted(held, &mut mint_at(node, 1))
+        KvRow::from_request(BUCKET, context, value).minted(stored, &mut version_generator(node, 1))
     }
 
     fn values(row: &KvRow) -> Vec<String> {
@@ -385,8 +385,9 @@ mod tests {
     fn a_rewrapped_value_survives_a_merge_with_a_later_row_that_has_the_old_wrapping() {
         let wrapped =
             |text, generation| Some(KvValue::encrypted(Bytes::from_static(text), generation));
-        let asked = KvRow::asked(BUCKET, CausalContext::default(), wrapped(&b"old"[..], 1));
-        let first = asked.minted(None, &mut mint_at(1, 1));
+        let from_request =
+            KvRow::from_request(BUCKET, CausalContext::default(), wrapped(&b"old"[..], 1));
+        let first = from_request.minted(None, &mut version_generator(1, 1));
         let mut rewrapped = first.clone();
         rewrapped.siblings[0].value = wrapped(&b"new"[..], 2);
         let later = put(Some(&first), 2, CausalContext::default(), "sibling");
@@ -398,12 +399,12 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_brings_no_bytes_whatever_stands_beside_it() {
+    fn deletion_adds_no_data_even_with_siblings() {
         let first = put(None, 1, CausalContext::default(), "a");
         let both = put(Some(&first), 1, CausalContext::default(), "b");
 
-        let deletion = KvRow::asked(BUCKET, first.context(), None);
-        let deleted = deletion.clone().minted(Some(&both), &mut mint_at(1, 9));
+        let deletion = KvRow::from_request(BUCKET, first.context(), None);
+        let deleted = deletion.clone().minted(Some(&both), &mut version_generator(1, 9));
 
         assert_eq!(values(&deleted), ["b"]);
         assert!(both.brings_bytes());
@@ -414,53 +415,57 @@ mod tests {
     /// another replica's context, or merges one replica's row into another.
     fn rows() -> impl Strategy<Value = Vec<KvRow>> {
         prop::collection::vec((0usize..3, 0usize..3, 0u8..4), 1..12).prop_map(|steps| {
-            let mut owners: Vec<Option<KvRow>> = vec![None; 3];
+            let mut replicas: Vec<Option<KvRow>> = vec![None; 3];
             for (number, (at, other, kind)) in steps.into_iter().enumerate() {
-                let seen = owners[other].as_ref().map(KvRow::context).unwrap_or_default();
+                let seen = replicas[other].as_ref().map(KvRow::context).unwrap_or_default();
                 let node = u8::try_from(at).unwrap();
-                owners[at] = match (kind, owners[at].take(), owners[other].clone()) {
-                    (0, Some(held), Some(brought)) => Some(held.merge(brought)),
-                    (0, held, brought) => held.or(brought),
-                    (1, held, _) => Some(
-                        KvRow::asked(BUCKET, seen, None)
-                            .minted(held.as_ref(), &mut mint_at(node, number as u64)),
+                replicas[at] = match (kind, replicas[at].take(), replicas[other].clone()) {
+                    (0, Some(stored), Some(received)) => Some(stored.merge(received)),
+                    (0, stored, received) => stored.or(received),
+                    (1, stored, _) => Some(
+                        KvRow::from_request(BUCKET, seen, None)
+                            .minted(stored.as_ref(), &mut version_generator(node, number as u64)),
                     ),
-                    (2, held, _) => Some(put(held.as_ref(), node, seen, &number.to_string())),
-                    (_, held, _) => {
+                    (2, stored, _) => Some(put(stored.as_ref(), node, seen, &number.to_string())),
+                    (_, stored, _) => {
                         let blind = CausalContext::default();
-                        Some(put(held.as_ref(), node, blind, &number.to_string()))
+                        Some(put(stored.as_ref(), node, blind, &number.to_string()))
                     }
                 };
             }
             let first = put(None, 7, CausalContext::default(), "first");
-            owners.into_iter().map(|row| row.unwrap_or_else(|| first.clone())).collect()
+            replicas.into_iter().map(|row| row.unwrap_or_else(|| first.clone())).collect()
         })
     }
 
     #[test]
-    fn a_value_older_than_the_floor_enters_only_where_it_is_held() {
+    fn value_below_the_watermark_is_accepted_only_if_already_stored() {
         let context = CausalContext::default();
         let deleted = put(None, 1, context.clone(), "deleted and purged since");
-        let anew =
-            KvRow::asked(BUCKET, context.clone(), Some(KvValue::new(Bytes::from_static(b"anew"))))
-                .minted(None, &mut mint_at(2, 100));
-        let late = KvRow::asked(BUCKET, context, Some(KvValue::new(Bytes::from_static(b"late"))))
-            .minted(Some(&deleted), &mut mint_at(3, 200));
-        let floor = HybridTime(50);
+        let rewritten = KvRow::from_request(
+            BUCKET,
+            context.clone(),
+            Some(KvValue::new(Bytes::from_static(b"anew"))),
+        )
+        .minted(None, &mut version_generator(2, 100));
+        let late =
+            KvRow::from_request(BUCKET, context, Some(KvValue::new(Bytes::from_static(b"late"))))
+                .minted(Some(&deleted), &mut version_generator(3, 200));
+        let watermark = HybridTime(50);
 
-        let entering = late.clone().above(Some(&anew), floor);
+        let entering = late.clone().above(Some(&rewritten), watermark);
         assert_eq!(values(&entering), ["late"]);
-        let merged = anew.clone().merge(entering);
+        let merged = rewritten.clone().merge(entering);
         assert_eq!(values(&merged), ["anew", "late"]);
         // The node that sent the purged value drops it when it receives the merged row.
         assert_eq!(values(&late.clone().merge(merged)), ["anew", "late"]);
         // A value that the replica already holds is retained at any age.
-        let held = deleted.clone().merge(anew);
-        assert_eq!(late.clone().above(Some(&held), floor), late);
+        let stored = deleted.clone().merge(rewritten);
+        assert_eq!(late.clone().above(Some(&stored), watermark), late);
     }
 
     #[test]
-    fn a_row_is_written_anew_only_if_a_value_is_too_old_to_enter() {
+    fn row_is_reencoded_only_if_a_value_is_below_the_watermark() {
         let row = encode_format(&put(None, 1, CausalContext::default(), "a")).unwrap();
         let tables = Catalog::tables();
         let schema = tables.schema(TableId::Kv).unwrap();
@@ -473,7 +478,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
         #[test]
-        fn rows_merge_by_the_laws_and_bytewise_alike(rows in rows()) {
+        fn merge_is_commutative_associative_and_idempotent(rows in rows()) {
             let [a, b, c] = [&rows[0], &rows[1], &rows[2]];
             let merged = |a: &KvRow, b: &KvRow| a.clone().merge(b.clone());
 
@@ -488,13 +493,13 @@ mod tests {
     }
 
     #[test]
-    fn a_write_with_a_context_is_stamped_above_all_that_it_supersedes() {
-        let far = KvRow::asked(
+    fn write_timestamp_exceeds_its_context() {
+        let far = KvRow::from_request(
             BUCKET,
             CausalContext::default(),
             Some(KvValue::new(Bytes::from_static(b"a"))),
         )
-        .minted(None, &mut mint_at(1, 1_000));
+        .minted(None, &mut version_generator(1, 1_000));
 
         // This replica has no state for the key and has a slow clock.
         let next = put(None, 2, far.context(), "b");
@@ -506,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_of_very_many_actors_is_kept_whole() {
+    fn large_version_vector_is_not_pruned() {
         let mut row = put(None, 0, CausalContext::default(), "a");
         for node in 1..200 {
             row = put(Some(&row), node, row.context(), "b");
@@ -518,14 +523,14 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_leaves_what_it_had_not_seen() {
+    fn deletion_retains_concurrent_values() {
         let seen = put(None, 1, CausalContext::default(), "seen");
         let both = put(Some(&seen), 2, CausalContext::default(), "unseen");
 
-        let deleted =
-            KvRow::asked(BUCKET, seen.context(), None).minted(Some(&both), &mut mint_at(1, 5));
-        let all = KvRow::asked(BUCKET, deleted.context(), None)
-            .minted(Some(&deleted), &mut mint_at(1, 6));
+        let deleted = KvRow::from_request(BUCKET, seen.context(), None)
+            .minted(Some(&both), &mut version_generator(1, 5));
+        let all = KvRow::from_request(BUCKET, deleted.context(), None)
+            .minted(Some(&deleted), &mut version_generator(1, 6));
 
         assert_eq!(values(&deleted), ["unseen"]);
         assert!(!deleted.is_tombstone());
@@ -534,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blind_writer_is_refused_at_the_bound_and_whoever_has_read_is_not() {
+    fn sibling_limit_rejects_blind_writes_but_not_resolving_writes() {
         let blind = CausalContext::default;
         let mut row = put(None, 1, blind(), "0");
         for number in 1..SIBLINGS_MAX {
@@ -560,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_merged_to_more_take_only_writes_that_bring_the_key_back_to_its_bound() {
+    fn key_above_the_limit_accepts_only_writes_that_restore_it() {
         let (left, right) = (full(1), full(2));
         let seen = left.context();
         let merged = left.merge(right);
@@ -579,22 +584,22 @@ mod tests {
 
         /// Replicas merge occasionally and accept writes whose contexts cover few siblings.
         #[test]
-        fn no_clients_make_more_of_a_key_than_its_owners_may_together(
+        fn siblings_never_exceed_the_limit_times_the_replicas(
             steps in prop::collection::vec((0_usize..3, 0_usize..3, 0_usize..3, 1_u64..3), 0..80),
         ) {
-            let mut owners = [full(0), full(1), full(2)];
-            let actors = owners.clone().map(|owner| owner.version.dot.actor);
+            let mut replicas = [full(0), full(1), full(2)];
+            let actors = replicas.clone().map(|replica| replica.version.dot.actor);
             for (at, other, seen, count) in steps {
-                let held = owners[at].clone();
-                owners[at] = if at == other {
+                let stored = replicas[at].clone();
+                replicas[at] = if at == other {
                     let seen = vec![(actors[seen], count)].into();
                     let context = CausalContext { seen, time: HybridTime(1) };
-                    let written = put(Some(&held), u8::try_from(at).unwrap(), context, "value");
-                    if written.refusal(Some(&held)).is_none() { written } else { held }
+                    let written = put(Some(&stored), u8::try_from(at).unwrap(), context, "value");
+                    if written.refusal(Some(&stored)).is_none() { written } else { stored }
                 } else {
-                    held.merge(owners[other].clone())
+                    stored.merge(replicas[other].clone())
                 };
-                prop_assert!(owners[at].siblings.len() <= 3 * SIBLINGS_MAX);
+                prop_assert!(replicas[at].siblings.len() <= 3 * SIBLINGS_MAX);
             }
         }
     }
@@ -612,7 +617,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_of_a_value_is_damage() {
+    fn flipped_bit_in_a_value_is_detected() {
         let row = put(None, 1, CausalContext::default(), "some value");
         let stored = encode_format(&row).unwrap();
         let at = stored.windows(4).position(|window| window == b"some").unwrap();
@@ -625,17 +630,17 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_row_is_missed_by_nobody_who_has_seen_all_its_writes() {
+    fn corrupt_row_is_covered_by_a_row_that_has_seen_all_its_writes() {
         let first = put(None, 1, CausalContext::default(), "first value");
         let next = put(Some(&first), 2, first.context(), "next");
         let unaware = put(None, 3, CausalContext::default(), "unaware");
-        let mut damaged = encode_format(&first).unwrap();
-        let at = damaged.windows(5).position(|window| window == b"first").unwrap();
-        damaged[at] ^= 1;
+        let mut corrupt = encode_format(&first).unwrap();
+        let at = corrupt.windows(5).position(|window| window == b"first").unwrap();
+        corrupt[at] ^= 1;
         let tables = Catalog::tables();
         let schema = tables.schema(TableId::Kv).unwrap();
 
-        let covers = |row: &KvRow| schema.covers(&encode_format(row).unwrap(), &damaged);
+        let covers = |row: &KvRow| schema.covers(&encode_format(row).unwrap(), &corrupt);
 
         assert!(covers(&first) && covers(&next));
         assert!(!covers(&unaware));
@@ -643,11 +648,11 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_written_as_its_fixture_says() {
+    fn row_encoding_matches_its_fixture() {
         let fixture = include_str!("../../../tests/fixtures/format-1/kv.hex");
         let value = put(None, 1, CausalContext::default(), "value");
-        let deletion =
-            KvRow::asked(BUCKET, CausalContext::default(), None).minted(None, &mut mint_at(2, 5));
+        let deletion = KvRow::from_request(BUCKET, CausalContext::default(), None)
+            .minted(None, &mut version_generator(2, 5));
 
         let row = value.merge(deletion);
 

@@ -1,7 +1,7 @@
 //! The key-value store. Depending on its bucket, a key holds either concurrent values (siblings) or
 //! a single value that is updated with Paxos (a register).
 
-mod covering;
+mod encryption;
 mod handle;
 mod kv;
 mod kv_row;
@@ -10,8 +10,8 @@ mod registers;
 
 pub use handle::KvStore;
 pub use kv::{
-    KV_VALUE_MAX, KvBase, KvEntry, KvPage, KvPlace, KvRead, KvScan, KvValueRead, KvWritten,
-    kv_after_prefix, kv_context_scope,
+    KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvValueRead,
+    KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 
 pub(crate) use kv::PartialRead;

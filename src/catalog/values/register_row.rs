@@ -36,7 +36,10 @@ impl Format for RegisterRow {
 
 impl RegisterRow {
     /// Creates the row for a client's write, without a version.
-    pub(crate) fn asked((bucket, bucket_epoch): (BucketId, u64), value: Option<KvValue>) -> Self {
+    pub(crate) fn from_request(
+        (bucket, bucket_epoch): (BucketId, u64),
+        value: Option<KvValue>,
+    ) -> Self {
         Self { version: Version::unminted(), bucket, bucket_epoch, value }
     }
 
@@ -117,13 +120,13 @@ mod tests {
 
     fn written(text: Option<&'static str>, ballot: Ballot, origin: Option<Ballot>) -> RegisterRow {
         let value = text.map(|text| KvValue::new(Bytes::from_static(text.as_bytes())));
-        let mut row = RegisterRow::asked((BucketId::from_bytes([1; 16]), 1), value);
+        let mut row = RegisterRow::from_request((BucketId::from_bytes([1; 16]), 1), value);
         row.set_version(Version::decided(ballot, Lineage::EMPTY, origin));
         row
     }
 
     #[test]
-    fn a_context_names_the_write_and_not_the_round_that_wrote_it_again() {
+    fn context_is_unchanged_when_a_round_rewrites_the_value() {
         let first = written(Some("a"), ballot(5, 1), None);
         let again = written(Some("a"), ballot(9, 4), Some(ballot(5, 1)));
         let replaced = written(Some("a"), ballot(9, 4), None);
@@ -133,12 +136,12 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_that_there_is_nothing_has_no_context() {
+    fn tombstone_has_no_context() {
         assert_eq!(written(None, ballot(5, 1), None).context(), None);
     }
 
     #[test]
-    fn the_later_round_wins_whichever_copy_comes_first() {
+    fn later_ballot_wins_in_either_merge_order() {
         let (one, other) =
             (written(Some("a"), ballot(5, 1), None), written(None, ballot(6, 2), None));
 

@@ -9,11 +9,11 @@
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::register_row;
+use crate::catalog::row_keys::register_row;
 use crate::causality::CausalContext;
 use crate::codec::{decode_format, encode_format};
-use crate::directory::BucketRecord;
 use crate::env::probe;
+use crate::registry::BucketRecord;
 use crate::replication::{
     ChangeOutcome, Level, NewRow, OperationKind, PaxosOperation, PaxosReceipt, ReadDetail,
     ReplicationError, Resolution, RowToChange, era_of,
@@ -21,13 +21,13 @@ use crate::replication::{
 use crate::types::Key;
 
 use super::handle::KvStore;
-use super::kv::{KvBase, KvWritten, PartialRead};
+use super::kv::{KvBase, KvWriteReceipt, PartialRead};
 use super::kv_row::KvValue;
 use super::register_row::RegisterRow;
 
 /// Checks that the current value matches the write's precondition.
-fn judge(base: &KvBase, standing: Option<&RegisterRow>) -> Result<(), CatalogError> {
-    let seen = standing.and_then(RegisterRow::context);
+fn check_precondition(base: &KvBase, current: Option<&RegisterRow>) -> Result<(), CatalogError> {
+    let seen = current.and_then(RegisterRow::context);
     match base {
         KvBase::Anything => Ok(()),
         KvBase::Nothing if seen.is_none() => Ok(()),
@@ -38,7 +38,7 @@ fn judge(base: &KvBase, standing: Option<&RegisterRow>) -> Result<(), CatalogErr
 
 /// Maps a lost race to `SlowDown`. The precondition was never evaluated, so the client can simply
 /// retry.
-fn busy_if_overtaken(error: ReplicationError) -> CatalogError {
+fn slow_down_if_preempted(error: ReplicationError) -> CatalogError {
     match error {
         ReplicationError::Overtaken => CatalogError::SlowDown { reason: error.to_string() },
         other => other.into(),
@@ -53,14 +53,14 @@ impl KvStore<'_> {
     ) -> Result<PartialRead, CatalogError> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
         let receipt = self.coordinator.read(&row, n, Level::Strong, ReadDetail::Record).await;
-        let receipt = receipt.map_err(busy_if_overtaken)?;
-        let standing = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
-        let context: Option<CausalContext> = standing.as_ref().and_then(RegisterRow::context);
+        let receipt = receipt.map_err(slow_down_if_preempted)?;
+        let current = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
+        let context: Option<CausalContext> = current.as_ref().and_then(RegisterRow::context);
         let mut read = PartialRead::empty(context, receipt.served);
-        if let Some(row) = &standing
+        if let Some(row) = &current
             && let Some(value) = &row.value
         {
-            read.add_value((row.dot(), row.stamp()), self.uncovered_value(bucket, key, value))?;
+            read.add_value((row.dot(), row.stamp()), self.decrypt_value(bucket, key, value))?;
         }
         Ok(read)
     }
@@ -73,57 +73,61 @@ impl KvStore<'_> {
         key: &Key,
         base: KvBase,
         value: Option<Bytes>,
-    ) -> Result<KvWritten, CatalogError> {
+    ) -> Result<KvWriteReceipt, CatalogError> {
         let value = match value {
-            Some(value) => Some(self.covered_value(bucket, key, value).await?),
+            Some(value) => Some(self.encrypt_value(bucket, key, value).await?),
             None => None,
         };
-        match self.decide_register(bucket, key, base.clone(), value.clone()).await {
+        match self.commit_register(bucket, key, base.clone(), value.clone()).await {
             Err(CatalogError::BucketChanging) => {
                 probe::sometimes("a register write finds that the bucket changed");
-                let fresh = self.directory.refreshed(bucket).await?;
-                self.decide_register(&fresh, key, base, value).await
+                let fresh = self.directory.refresh_bucket(bucket).await?;
+                self.commit_register(&fresh, key, base, value).await
             }
             written => written,
         }
     }
 
-    async fn decide_register(
+    async fn commit_register(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         base: KvBase,
         value: Option<KvValue>,
-    ) -> Result<KvWritten, CatalogError> {
-        let of = (bucket.id, bucket.epoch);
-        let (new, nothing) = (RegisterRow::asked(of, value), RegisterRow::asked(of, None));
+    ) -> Result<KvWriteReceipt, CatalogError> {
+        let bucket_version = (bucket.id, bucket.epoch);
+        let (new, empty) = (
+            RegisterRow::from_request(bucket_version, value),
+            RegisterRow::from_request(bucket_version, None),
+        );
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
-        let (era, begun) = (era_of(bucket.epoch), self.coordinator.site().now());
+        let (era, started_at) = (era_of(bucket.epoch), self.coordinator.site().now());
         let (record, served) = if base == KvBase::Anything {
             let wanted = OperationKind::Write(encode_format(&new)?.into(), Bytes::new());
-            let tombstone = encode_format(&nothing)?.into();
-            let question = PaxosOperation { n, era, begun, wanted, tombstone };
+            let tombstone = encode_format(&empty)?.into();
+            let question = PaxosOperation { n, era, begun: started_at, wanted, tombstone };
             let resolved = self.coordinator.resolve(&row, question).await;
-            match resolved.map_err(busy_if_overtaken)? {
+            match resolved.map_err(slow_down_if_preempted)? {
                 PaxosReceipt { resolution: Resolution::Written(record), served } => {
                     (record, served)
                 }
                 PaxosReceipt { .. } => return Err(ReplicationError::Contested.into()),
             }
         } else {
-            let tombstone = nothing;
-            let subject = RowToChange { row: &row, n, era, begun, tombstone, keeps_base: false };
-            let make = move |standing: Option<&RegisterRow>, _: &Bytes| {
-                judge(&base, standing)?;
+            let tombstone = empty;
+            let subject =
+                RowToChange { row: &row, n, era, begun: started_at, tombstone, keeps_base: false };
+            let update = move |current: Option<&RegisterRow>, _: &Bytes| {
+                check_precondition(&base, current)?;
                 Ok(NewRow { record: new.clone(), inline: Bytes::new() })
             };
-            let changed = self.coordinator.change_row(subject, make).await;
-            match changed.map_err(busy_if_overtaken)? {
+            let changed = self.coordinator.change_row(subject, update).await;
+            match changed.map_err(slow_down_if_preempted)? {
                 ChangeOutcome::Written { record, served } => (record, served),
                 ChangeOutcome::Refused { why, .. } => return Err(why),
             }
         };
         let context = decode_format::<RegisterRow>(&record)?.context();
-        Ok(KvWritten { siblings: usize::from(context.is_some()), context, served })
+        Ok(KvWriteReceipt { siblings: usize::from(context.is_some()), context, served })
     }
 }

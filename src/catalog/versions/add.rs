@@ -7,58 +7,59 @@ use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{MakeHead, NewHead, PutReceipt};
-use crate::catalog::keys::{object_row, upload_row};
+use crate::catalog::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
+use crate::catalog::row_keys::{object_row, upload_row};
 use crate::catalog::rows::{
-    Entry, KeptVersion, Lineup, LiveObject, ObjectRow, UploadKind, UploadRow, UploadState,
-    VersionName, VersionRow,
+    ObjectRow, PendingVersion, StoredObject, UploadKind, UploadRow, UploadState, VersionContents,
+    VersionName, VersionRow, VersionState,
 };
-use crate::catalog::service::{Catalog, Copies, ReadRow};
+use crate::catalog::service::{Catalog, ReplicationParams, RowRead};
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, probe};
+use crate::registry::BucketRecord;
 use crate::replication::ReadDetail;
 use crate::types::{Key, UploadId};
 
-use super::rows::{NewVersion, version_row};
+use super::rows::{VersionUpdate, version_row};
 
 /// The current version as it was read, which is about to move to its own row.
-struct Outgoing<'a> {
+struct OutgoingVersion<'a> {
     head: &'a ObjectRow,
-    lineup: &'a Lineup,
+    version_state: &'a VersionState,
     /// The inline data of the object record.
     inline: Bytes,
 }
 
 impl Catalog {
-    /// Adds the result of `make` as the current version, and retains the previous version.
+    /// Adds the result of `update` as the current version, and retains the previous version.
     ///
     /// # Errors
-    /// Returns the error of `make`, [`CatalogError::Overtaken`] if the write keeps losing races, or
+    /// Returns the error of `update`, [`CatalogError::Overtaken`] if the write keeps losing races, or
     /// an error if too few replicas respond.
     pub(in crate::catalog) async fn add_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        make: Arc<MakeHead>,
-        begun: HybridTime,
+        update: Arc<UpdateRecordFn>,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let clock = &self.coordinator.site().clock;
-        let until = self.patience_ends();
-        let _turn = self.turn(bucket, key, until).await?;
+        let deadline = self.retry_deadline();
+        let _key_guard = self.lock_key(bucket, key, deadline).await?;
         let salt = self.coordinator.site().entropy.next_u64();
         let mut bucket = bucket.clone();
-        let mut entry = Entry { salt, begun, tried: 0, versioning: bucket.versioning };
+        let mut entry =
+            PendingVersion { salt, started_at, previous_order: 0, versioning: bucket.versioning };
         loop {
             entry.versioning = bucket.versioning;
-            match self.try_to_add(&bucket, key, &make, &mut entry).await {
-                Err(CatalogError::Overtaken) if clock.monotonic() < until => {
+            match self.try_to_add(&bucket, key, &update, &mut entry).await {
+                Err(CatalogError::Overtaken) if clock.monotonic() < deadline => {
                     probe::sometimes("a new version loses a race with another");
-                    self.pause_after_overtaking().await;
+                    self.back_off().await;
                 }
-                Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
-                    bucket = self.directory.refreshed(&bucket).await?;
+                Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
+                    bucket = self.directory.refresh_bucket(&bucket).await?;
                 }
                 added => return added,
             }
@@ -68,17 +69,17 @@ impl Catalog {
     /// Acquires the node-local lock that serializes multi-step operations on a key.
     ///
     /// # Errors
-    /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `until`. Nothing is
+    /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `deadline`. Nothing is
     /// changed.
-    pub(super) async fn turn(
+    pub(super) async fn lock_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        until: Monotonic,
+        deadline: Monotonic,
     ) -> Result<OwnedMutexGuard<()>, CatalogError> {
         let (row, clock) = (object_row(bucket, key), &*self.coordinator.site().clock);
-        let turn = self.turns.wait_until(&row, clock, until).await;
-        turn.ok_or_else(|| CatalogError::SlowDown {
+        let lock_key = self.key_locks.wait_until(&row, clock, deadline).await;
+        lock_key.ok_or_else(|| CatalogError::SlowDown {
             reason: "timed out waiting for other requests on the same key".to_owned(),
         })
     }
@@ -87,75 +88,76 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        make: &Arc<MakeHead>,
-        entry: &mut Entry,
+        update: &Arc<UpdateRecordFn>,
+        entry: &mut PendingVersion,
     ) -> Result<PutReceipt, CatalogError> {
         let row = object_row(bucket, key);
-        let ReadRow { row: standing, inline, .. } =
-            self.read::<ObjectRow>(&row, Copies::of(bucket), ReadDetail::RecordAndBytes).await?;
-        let before = standing.as_ref().and_then(Lineup::of);
+        let RowRead { row: current, inline, .. } = self
+            .read::<ObjectRow>(&row, ReplicationParams::of(bucket), ReadDetail::RecordAndBytes)
+            .await?;
+        let before = current.as_ref().and_then(VersionState::of);
         // Run the update function early, so that a write that would fail stores nothing.
-        let new = make(standing.as_ref(), &inline)?;
+        let new = update(current.as_ref(), &inline)?;
         if let Some(live) = &new.object
             && let Some(upload) = live.upload
-            && (self.was_made_before(bucket, key, live, before.as_ref()).await?
+            && (self.exists_as_noncurrent(bucket, key, live, before.as_ref()).await?
                 // A gateway marks the upload before it permanently deletes the upload's version.
-                || self.is_marked_made(bucket, key, upload, live).await?)
+                || self.is_marked_completed(bucket, key, upload, live).await?)
         {
             return Err(CatalogError::Superseded);
         }
-        let mut kept = None;
-        if let (Some(head), Some(lineup)) = (&standing, &before)
-            && entry.must_keep(lineup)
+        let mut retained = None;
+        if let (Some(head), Some(version_state)) = (&current, &before)
+            && entry.must_retain(version_state)
         {
-            let outgoing = Outgoing { head, lineup, inline };
-            kept = self.keep_version(bucket, key, outgoing, entry.begun).await?;
+            let outgoing = OutgoingVersion { head, version_state, inline };
+            retained = self.store_version_row(bucket, key, outgoing, entry.started_at).await?;
             probe::crash_point("version stored, object record not replaced");
         }
-        let lineup = Lineup::after(standing.as_ref(), entry, kept);
-        entry.tried = lineup.name.order;
-        let seen = standing.map(|row| row.version.first_order());
-        let make = Arc::clone(make);
+        let version_state = VersionState::after(current.as_ref(), entry, retained);
+        entry.previous_order = version_state.name.order;
+        let expected_write = current.map(|row| row.version.first_order());
+        let update = Arc::clone(update);
         // Use the local clock, not the time checked against peers. A single peer with a slow clock
         // would make retention end too early.
         let (rule, now) = (bucket.lock.unwrap_or_default(), self.coordinator.site().clock.wall());
-        let successor = move |standing: Option<&ObjectRow>, inline: &Bytes| {
-            let mut new = make(standing, inline)?;
+        let successor = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let mut new = update(current, inline)?;
             if let Some(object) = &mut new.object {
                 object.lock = object.lock.under(&rule, now);
             }
             // Only the record that was read above has been checked and copied to a version row.
-            let is_other = standing.map(|row| row.version.first_order()) != seen;
-            if is_other && !is_planted(Mutation::SwapUnstored) {
+            let has_changed = current.map(|row| row.version.first_order()) != expected_write;
+            if has_changed && !is_planted(Mutation::SwapUnstored) {
                 return Err(CatalogError::Overtaken);
             }
-            Ok(NewHead { lineup: Some(lineup), ..new })
+            Ok(RecordUpdate { lineup: Some(version_state), ..new })
         };
-        self.decide_head(bucket, key, Arc::new(successor), entry.begun).await
+        self.update_object_row(bucket, key, Arc::new(successor), entry.started_at).await
     }
 
     /// Copies the current version to its own row, unless that copy already exists. Returns the
     /// version's name, or `None` if the version was deleted.
-    async fn keep_version(
+    async fn store_version_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        Outgoing { head, lineup, inline }: Outgoing<'_>,
-        begun: HybridTime,
+        OutgoingVersion { head, version_state, inline }: OutgoingVersion<'_>,
+        started_at: HybridTime,
     ) -> Result<Option<VersionName>, CatalogError> {
         let source = head.version.first_order();
-        let kept = Some(KeptVersion::of(head, lineup, inline));
-        let make = move |row: Option<&VersionRow>| match row {
-            Some(row) if row.source == source && row.kept.is_none() => {
+        let retained = Some(VersionContents::of(head, version_state, inline));
+        let update = move |row: Option<&VersionRow>| match row {
+            Some(row) if row.source == source && row.stored.is_none() => {
                 Err(CatalogError::NoSuchVersion)
             }
             Some(row) if row.source == source => Err(CatalogError::Superseded),
             Some(row) if row.source > source => Err(CatalogError::Overtaken),
-            _ => Ok(NewVersion { source, kept: kept.clone() }),
+            _ => Ok(VersionUpdate { source, stored: retained.clone() }),
         };
-        let row = version_row(bucket, key, lineup.name);
-        match self.decide_version(bucket, &row, begun, make).await {
-            Ok(()) | Err(CatalogError::Superseded) => Ok(Some(lineup.name)),
+        let row = version_row(bucket, key, version_state.name);
+        match self.update_version_row(bucket, &row, started_at, update).await {
+            Ok(()) | Err(CatalogError::Superseded) => Ok(Some(version_state.name)),
             // A concurrent deletion has not updated the object record yet. The new version finishes
             // that deletion.
             Err(CatalogError::NoSuchVersion) => Ok(None),
@@ -164,38 +166,46 @@ impl Catalog {
     }
 
     /// Returns whether the upload is marked as completed with the same parts as `live`.
-    async fn is_marked_made(
+    async fn is_marked_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        live: &LiveObject,
+        live: &StoredObject,
     ) -> Result<bool, CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let row = self.read::<UploadRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
+        let row = self
+            .read::<UploadRow>(&row, ReplicationParams::of(bucket), ReadDetail::Record)
+            .await?
+            .row;
         let Some(UploadKind::Upload { state, .. }) = row.map(|row| row.kind) else {
             return Err(CatalogError::NoSuchUpload);
         };
         match state {
-            UploadState::Completed { head, overtaken: false, .. } => match head.is_made_as(live) {
-                true => Ok(true),
-                // The upload was completed with different parts, and that completion may have been
-                // acknowledged.
-                false => Err(CatalogError::NoSuchUpload),
-            },
+            UploadState::Completed { head, outcome_unknown: false, .. } => {
+                match head.is_same_completion(live) {
+                    true => Ok(true),
+                    // The upload was completed with different parts, and that completion may have been
+                    // acknowledged.
+                    false => Err(CatalogError::NoSuchUpload),
+                }
+            }
             _ => Ok(false),
         }
     }
 
     /// Returns whether a completion's object already exists as a noncurrent version.
-    async fn was_made_before(
+    async fn exists_as_noncurrent(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &LiveObject,
-        lineup: Option<&Lineup>,
+        live: &StoredObject,
+        version_state: Option<&VersionState>,
     ) -> Result<bool, CatalogError> {
-        let Some(lineup) = lineup.filter(|lineup| lineup.has_others) else { return Ok(false) };
-        Ok(self.version_made_as(bucket, key, live, lineup).await?.is_some())
+        let Some(version_state) = version_state.filter(|version_state| version_state.has_others)
+        else {
+            return Ok(false);
+        };
+        Ok(self.version_row_of_completion(bucket, key, live, version_state).await?.is_some())
     }
 }

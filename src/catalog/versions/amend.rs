@@ -6,24 +6,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::{NewHead, PutReceipt};
 use crate::catalog::locks::ObjectLock;
+use crate::catalog::object_record::{PutReceipt, RecordUpdate};
 use crate::catalog::records::ObjectSettings;
 use crate::catalog::rows::{
-    KeptVersion, Lineup, LiveObject, ObjectRow, Place, VersionId, VersionName, VersionRow,
+    ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionRow,
+    VersionState,
 };
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
 use crate::env::probe;
+use crate::registry::BucketRecord;
 use crate::replication::ReadDetail;
 use crate::types::Key;
 
-use super::rows::{NewVersion, version_row};
+use super::rows::{VersionUpdate, version_row};
 
 /// A function that computes an updated object from the current object.
-pub(in crate::catalog) type ChangeObject =
-    dyn Fn(&LiveObject) -> Result<LiveObject, CatalogError> + Send + Sync;
+pub(in crate::catalog) type UpdateObjectFn =
+    dyn Fn(&StoredObject) -> Result<StoredObject, CatalogError> + Send + Sync;
 
 /// A function that computes a version's new lock from its settings and its current lock.
 pub type ChangeLock =
@@ -31,7 +32,7 @@ pub type ChangeLock =
 
 impl Catalog {
     /// Updates the metadata of the given version, or of the current version, in a versioned bucket.
-    /// `begun` is the start time of the request.
+    /// `started_at` is the start time of the request.
     ///
     /// # Errors
     /// Returns the errors of [`Catalog::head_object`] and of `change`, or an error if too few
@@ -41,20 +42,20 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         version: Option<VersionId>,
-        change: Arc<ChangeObject>,
-        begun: HybridTime,
+        change: Arc<UpdateObjectFn>,
+        started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let clock = &self.coordinator.site().clock;
-        let until = self.patience_ends();
+        let deadline = self.retry_deadline();
         let mut bucket = bucket.clone();
         loop {
-            match self.try_to_amend(&bucket, key, version, (&change, begun)).await {
-                Err(CatalogError::Overtaken) if clock.monotonic() < until => {
+            match self.try_to_amend(&bucket, key, version, (&change, started_at)).await {
+                Err(CatalogError::Overtaken) if clock.monotonic() < deadline => {
                     probe::sometimes("a version update loses a race");
-                    self.pause_after_overtaking().await;
+                    self.back_off().await;
                 }
-                Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
-                    bucket = self.directory.refreshed(&bucket).await?;
+                Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
+                    bucket = self.directory.refresh_bucket(&bucket).await?;
                 }
                 changed => return changed.map_err(CatalogError::without_condition),
             }
@@ -73,8 +74,8 @@ impl Catalog {
         version: Option<VersionId>,
         change: Arc<ChangeLock>,
     ) -> Result<PutReceipt, CatalogError> {
-        let change = move |object: &LiveObject| {
-            Ok(LiveObject { lock: change(&object.settings, object.lock)?, ..object.clone() })
+        let change = move |object: &StoredObject| {
+            Ok(StoredObject { lock: change(&object.settings, object.lock)?, ..object.clone() })
         };
         self.change_version(bucket, key, version, Arc::new(change), self.coordinator.site().now())
             .await
@@ -84,60 +85,68 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        asked: Option<VersionId>,
-        (change, begun): (&Arc<ChangeObject>, HybridTime),
+        requested: Option<VersionId>,
+        (change, started_at): (&Arc<UpdateObjectFn>, HybridTime),
     ) -> Result<PutReceipt, CatalogError> {
         // This lookup also finishes an interrupted deletion.
-        let found = self.find_version(bucket, key, asked, ReadDetail::Record).await?;
-        let standing = self.read_head(bucket, key).await?.row;
-        let lineup = standing.as_ref().and_then(Lineup::of).ok_or(CatalogError::Overtaken)?;
+        let found = self.find_version(bucket, key, requested, ReadDetail::Record).await?;
+        let current = self.read_object_row(bucket, key).await?.row;
+        let version_state =
+            current.as_ref().and_then(VersionState::of).ok_or(CatalogError::Overtaken)?;
         let head = found.head(key);
         let name = match head.version {
-            Some(id) => lineup.named(id).ok_or(CatalogError::Overtaken)?,
-            None => lineup.name,
+            Some(id) => version_state.resolve(id).ok_or(CatalogError::Overtaken)?,
+            None => version_state.name,
         };
-        if name == lineup.name && lineup.place == Place::Head {
-            return self.amend_head(bucket, key, name, (change, begun)).await;
+        if name == version_state.name && version_state.place == VersionLocation::ObjectRecord {
+            return self.amend_object_row(bucket, key, name, (change, started_at)).await;
         }
-        self.amend_row(bucket, key, name, (change, begun)).await?;
+        self.amend_version_row(bucket, key, name, (change, started_at)).await?;
         Ok(PutReceipt { head, served: found.served })
     }
 
-    async fn amend_head(
+    async fn amend_object_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         name: VersionName,
-        (change, begun): (&Arc<ChangeObject>, HybridTime),
+        (change, started_at): (&Arc<UpdateObjectFn>, HybridTime),
     ) -> Result<PutReceipt, CatalogError> {
         let change = Arc::clone(change);
-        let make = move |standing: Option<&ObjectRow>, inline: &Bytes| {
-            let standing = standing.ok_or(CatalogError::Overtaken)?;
-            let lineup = Lineup::of(standing).filter(|lineup| lineup.name == name);
-            let lineup = lineup.filter(|lineup| lineup.place == Place::Head);
-            let lineup = lineup.ok_or(CatalogError::Overtaken)?;
-            let object = change(standing.object.as_ref().ok_or(CatalogError::Overtaken)?)?;
-            let (object, written) = (Some(object), Some(standing.written()));
-            Ok(NewHead { object, inline: inline.clone(), written, lineup: Some(lineup) })
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let current = current.ok_or(CatalogError::Overtaken)?;
+            let version_state =
+                VersionState::of(current).filter(|version_state| version_state.name == name);
+            let version_state = version_state
+                .filter(|version_state| version_state.place == VersionLocation::ObjectRecord);
+            let version_state = version_state.ok_or(CatalogError::Overtaken)?;
+            let object = change(current.object.as_ref().ok_or(CatalogError::Overtaken)?)?;
+            let (object, written) = (Some(object), Some(current.written()));
+            Ok(RecordUpdate {
+                object,
+                inline: inline.clone(),
+                written,
+                lineup: Some(version_state),
+            })
         };
-        self.decide_head(bucket, key, Arc::new(make), begun).await
+        self.update_object_row(bucket, key, Arc::new(update), started_at).await
     }
 
-    async fn amend_row(
+    async fn amend_version_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         name: VersionName,
-        (change, begun): (&Arc<ChangeObject>, HybridTime),
+        (change, started_at): (&Arc<UpdateObjectFn>, HybridTime),
     ) -> Result<(), CatalogError> {
         let change = Arc::clone(change);
-        let make = move |row: Option<&VersionRow>| {
-            let kept = row.and_then(|row| Some((row.source, row.kept.as_ref()?)));
-            let (source, kept) = kept.ok_or(CatalogError::NoSuchVersion)?;
-            let object = change(kept.object.as_ref().ok_or(CatalogError::NoSuchVersion)?)?;
-            let kept = KeptVersion { object: Some(object), ..kept.clone() };
-            Ok(NewVersion { source, kept: Some(kept) })
+        let update = move |row: Option<&VersionRow>| {
+            let stored = row.and_then(|row| Some((row.source, row.stored.as_ref()?)));
+            let (source, stored) = stored.ok_or(CatalogError::NoSuchVersion)?;
+            let object = change(stored.object.as_ref().ok_or(CatalogError::NoSuchVersion)?)?;
+            let stored = VersionContents { object: Some(object), ..stored.clone() };
+            Ok(VersionUpdate { source, stored: Some(stored) })
         };
-        self.decide_version(bucket, &version_row(bucket, key, name), begun, make).await
+        self.update_version_row(bucket, &version_row(bucket, key, name), started_at, update).await
     }
 }

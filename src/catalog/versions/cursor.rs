@@ -6,43 +6,45 @@ use bytes::Bytes;
 
 use crate::blob::ObjectName;
 use crate::catalog::error::CatalogError;
-use crate::catalog::rows::{VersionName, VersionRow, version_of, versions_of_key, versions_prefix};
-use crate::catalog::service::Copies;
+use crate::catalog::rows::{
+    VersionName, VersionRow, parse_version_key, versions_of_key, versions_prefix,
+};
+use crate::catalog::service::ReplicationParams;
 use crate::codec::decode_format;
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
 
 /// The number of rows requested per scan of a single key.
-const PAGE: usize = 64;
+const PAGE_ROWS: usize = 64;
 
 /// A position in the table of noncurrent versions.
 pub(in crate::catalog) struct VersionCursor {
     query: ScanQuery,
     /// The first sort key that has not been read, or `None` if the scan is finished.
     from: Option<Bytes>,
-    ready: VecDeque<(Bytes, VersionRow)>,
+    buffered: VecDeque<(Bytes, VersionRow)>,
     /// Whether any scan was degraded because a replica did not respond.
     pub(in crate::catalog) is_degraded: bool,
 }
 
 impl VersionCursor {
     /// Creates a cursor positioned before the newest version of one key.
-    pub(in crate::catalog) fn of_key(object: &ObjectName, copies: Copies) -> Self {
+    pub(in crate::catalog) fn of_key(object: &ObjectName, replication: ReplicationParams) -> Self {
         let prefix = versions_of_key(&object.sort);
-        Self::new(vec![object.routing.clone()], prefix, copies, PAGE)
+        Self::new(vec![object.routing.clone()], prefix, replication, PAGE_ROWS)
     }
 
     /// Creates a cursor over the keys that start with `prefix` in the given index shards.
-    pub(super) fn of_slices(
+    pub(super) fn of_shards(
         bucket: &BucketRecord,
         slices: Vec<Bytes>,
         prefix: &[u8],
         page: usize,
     ) -> Self {
-        Self::new(slices, versions_prefix(prefix), Copies::of(bucket), page)
+        Self::new(slices, versions_prefix(prefix), ReplicationParams::of(bucket), page)
     }
 
-    fn new(slices: Vec<Bytes>, prefix: Bytes, copies: Copies, max: usize) -> Self {
+    fn new(slices: Vec<Bytes>, prefix: Bytes, replication: ReplicationParams, max: usize) -> Self {
         let query = ScanQuery {
             table: TableId::Versions,
             slices,
@@ -50,11 +52,11 @@ impl VersionCursor {
             delimiter: None,
             from: Bytes::new(),
             max,
-            n: copies.n,
-            level: copies.level,
+            n: replication.n,
+            level: replication.level,
             shown: ScanVisibility::Ordinary,
         };
-        Self { query, from: Some(prefix), ready: VecDeque::new(), is_degraded: false }
+        Self { query, from: Some(prefix), buffered: VecDeque::new(), is_degraded: false }
     }
 
     /// Returns the next version of `key`. Keys must be requested in ascending order.
@@ -77,15 +79,15 @@ impl VersionCursor {
         start: &Bytes,
     ) -> Result<Option<(VersionName, VersionRow)>, CatalogError> {
         loop {
-            while self.ready.front().is_some_and(|(sort, _)| sort < start) {
-                self.ready.pop_front();
+            while self.buffered.front().is_some_and(|(sort, _)| sort < start) {
+                self.buffered.pop_front();
             }
-            if let Some((sort, _)) = self.ready.front() {
+            if let Some((sort, _)) = self.buffered.front() {
                 if !sort.starts_with(&versions_of_key(key)) {
                     return Ok(None);
                 }
-                let (sort, row) = self.ready.pop_front().unzip();
-                let named = sort.as_deref().and_then(version_of).map(|(_, name)| name);
+                let (sort, row) = self.buffered.pop_front().unzip();
+                let named = sort.as_deref().and_then(parse_version_key).map(|(_, name)| name);
                 return Ok(named.zip(row));
             }
             let Some(from) = self.from.take() else { return Ok(None) };
@@ -95,7 +97,7 @@ impl VersionCursor {
             self.from = page.next;
             for entry in page.entries {
                 if let ScanEntry::Row { sort, record } = entry {
-                    self.ready.push_back((sort, decode_format(&record)?));
+                    self.buffered.push_back((sort, decode_format(&record)?));
                 }
             }
         }

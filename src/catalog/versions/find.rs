@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::keys::{object_name, object_row};
-use crate::catalog::records::ObjectHead;
+use crate::catalog::records::ObjectRecord;
+use crate::catalog::row_keys::{object_name, object_row};
 use crate::catalog::rows::{
-    KeptVersion, Lineup, LiveObject, ObjectRow, Place, VersionId, VersionName,
+    ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
 };
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
 use crate::replication::{ReadDetail, ServiceLevel};
 use crate::types::{Key, UploadId};
 
@@ -22,29 +22,29 @@ use super::cursor::VersionCursor;
 use super::rows::version_row;
 
 /// The maximum number of lookups when the current version keeps being deleted concurrently.
-const LOOKS_MAX: usize = 16;
+const LOOKUPS_MAX: usize = 16;
 
 /// The maximum assumed clock lead of a node that created an upload or stored one of its parts.
-pub(in crate::catalog) const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(3600);
+pub(in crate::catalog) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns a lower bound on the time of any version completed from `upload`, derived from the
 /// timestamp in the upload ID.
-pub(in crate::catalog) fn started(upload: UploadId) -> HybridTime {
+pub(in crate::catalog) fn earliest_version_time(upload: UploadId) -> HybridTime {
     let [a, b, c, d, e, f, ..] = *upload.as_bytes();
     let millis = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
-    by_any_clock(HybridTime::from_millis(millis))
+    minus_clock_skew(HybridTime::from_millis(millis))
 }
 
 /// Returns the earliest time that another node's clock may have shown when one node's clock showed
-/// `begun`.
-pub(in crate::catalog) fn by_any_clock(begun: HybridTime) -> HybridTime {
-    let differ = u64::try_from(CLOCKS_DIFFER_MAX.as_millis()).unwrap_or(u64::MAX);
-    HybridTime::from_millis(begun.millis().saturating_sub(differ))
+/// `time`.
+pub(in crate::catalog) fn minus_clock_skew(time: HybridTime) -> HybridTime {
+    let skew = u64::try_from(CLOCK_SKEW_MAX.as_millis()).unwrap_or(u64::MAX);
+    HybridTime::from_millis(time.millis().saturating_sub(skew))
 }
 
 /// The result of a version lookup.
 pub(in crate::catalog) struct FoundVersion {
-    pub(in crate::catalog) object: LiveObject,
+    pub(in crate::catalog) object: StoredObject,
     /// The inline data, if it was requested.
     pub(in crate::catalog) inline: Bytes,
     pub(in crate::catalog) served: ServiceLevel,
@@ -54,9 +54,9 @@ pub(in crate::catalog) struct FoundVersion {
 
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
-    pub(in crate::catalog) fn head(&self, key: &Key) -> ObjectHead {
+    pub(in crate::catalog) fn head(&self, key: &Key) -> ObjectRecord {
         let modified = UnixMillis(self.written.millis());
-        ObjectHead { version: self.id, ..self.object.head(key, modified) }
+        ObjectRecord { version: self.id, ..self.object.head(key, modified) }
     }
 }
 
@@ -70,39 +70,40 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        asked: Option<VersionId>,
+        requested: Option<VersionId>,
         want: ReadDetail,
     ) -> Result<FoundVersion, CatalogError> {
         let row = object_row(bucket, key);
-        let nothing =
-            || if asked.is_some() { CatalogError::NoSuchVersion } else { CatalogError::NoSuchKey };
-        for _ in 0..LOOKS_MAX {
-            let read = self.read::<ObjectRow>(&row, Copies::of(bucket), want).await?;
-            let standing = read.row.ok_or_else(nothing)?;
-            let lineup = Lineup::of(&standing).ok_or_else(nothing)?;
-            let name = asked.map_or(Some(lineup.name), |id| lineup.named(id));
-            let name = name.ok_or_else(nothing)?;
-            let is_current = name == lineup.name;
-            let kept = if is_current && lineup.place == Place::Head {
-                KeptVersion::of(&standing, &lineup, read.inline)
+        let not_found = || {
+            if requested.is_some() { CatalogError::NoSuchVersion } else { CatalogError::NoSuchKey }
+        };
+        for _ in 0..LOOKUPS_MAX {
+            let read = self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want).await?;
+            let current = read.row.ok_or_else(not_found)?;
+            let version_state = VersionState::of(&current).ok_or_else(not_found)?;
+            let name = requested.map_or(Some(version_state.name), |id| version_state.resolve(id));
+            let name = name.ok_or_else(not_found)?;
+            let is_current = name == version_state.name;
+            let stored = if is_current && version_state.place == VersionLocation::ObjectRecord {
+                VersionContents::of(&current, &version_state, read.inline)
             } else {
-                let kept = self.kept_version(bucket, &version_row(bucket, key, name)).await?;
-                match kept.filter(|kept| lineup.has(name, kept)) {
-                    Some(kept) => kept,
+                let stored = self.read_version_row(bucket, &version_row(bucket, key, name)).await?;
+                match stored.filter(|stored| version_state.is_valid_row(name, stored)) {
+                    Some(stored) => stored,
                     // The version was deleted, but the object record still points to it. Finish the
                     // deletion before any client observes it.
                     None if is_current => {
-                        self.end_deletion_of_current(bucket, key).await?;
+                        self.finish_current_deletion(bucket, key).await?;
                         continue;
                     }
-                    None => return Err(nothing()),
+                    None => return Err(not_found()),
                 }
             };
-            let KeptVersion { object, is_null, written, inline } = kept;
+            let VersionContents { object, is_null, written, inline } = stored;
             let id = if is_null { VersionId::Null } else { VersionId::Named(name) };
             let Some(object) = object else {
                 let modified = UnixMillis(written.millis());
-                return Err(CatalogError::DeleteMarker { version: id, modified, asked });
+                return Err(CatalogError::DeleteMarker { version: id, modified, asked: requested });
             };
             let id = bucket.is_versioned().then_some(id);
             return Ok(FoundVersion { object, inline, served: read.served, written, id });
@@ -113,23 +114,25 @@ impl Catalog {
 
     /// Returns the ID of the version that has the same upload and parts as `live`. Returns `None`
     /// if there is no such version or the bucket is unversioned.
-    pub(in crate::catalog) async fn version_made_of(
+    pub(in crate::catalog) async fn version_of_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &LiveObject,
+        live: &StoredObject,
     ) -> Result<Option<VersionId>, CatalogError> {
         if !bucket.is_versioned() {
             return Ok(None);
         }
-        let standing = self.read_head(bucket, key).await?.row;
-        let lineup = standing.as_ref().and_then(Lineup::of);
-        let (Some(standing), Some(lineup)) = (standing, lineup) else { return Ok(None) };
-        if standing.object.is_some_and(|object| object.is_made_as(live)) {
-            return Ok(Some(lineup.id()));
+        let current = self.read_object_row(bucket, key).await?.row;
+        let version_state = current.as_ref().and_then(VersionState::of);
+        let (Some(current), Some(version_state)) = (current, version_state) else {
+            return Ok(None);
+        };
+        if current.object.is_some_and(|object| object.is_same_completion(live)) {
+            return Ok(Some(version_state.id()));
         }
-        let name = self.version_made_as(bucket, key, live, &lineup).await?;
-        let id = |name| match lineup.null() == Some(name) {
+        let name = self.version_row_of_completion(bucket, key, live, &version_state).await?;
+        let id = |name| match version_state.null() == Some(name) {
             true => VersionId::Null,
             false => VersionId::Named(name),
         };
@@ -137,32 +140,38 @@ impl Catalog {
     }
 
     /// Returns the name of the version row that has the same upload and parts as `live`, if any.
-    pub(super) async fn version_made_as(
+    pub(super) async fn version_row_of_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &LiveObject,
-        lineup: &Lineup,
+        live: &StoredObject,
+        version_state: &VersionState,
     ) -> Result<Option<VersionName>, CatalogError> {
         let Some(upload) = live.upload else { return Ok(None) };
-        let is_it = |kept: KeptVersion| kept.object.is_some_and(|object| object.is_made_as(live));
+        let is_match = |stored: VersionContents| {
+            stored.object.is_some_and(|object| object.is_same_completion(live))
+        };
         let object = object_name(&object_row(bucket, key));
-        let mut rows = VersionCursor::of_key(&object, Copies::of(bucket));
-        let oldest = started(upload).0;
+        let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));
+        let oldest = earliest_version_time(upload).0;
         while let Some((name, row)) = rows.next_of(&self.coordinator, &object.sort).await? {
             if name.not_before() < oldest {
                 break;
             }
-            if row.kept.filter(|kept| lineup.has(name, kept)).is_some_and(is_it) {
+            if row
+                .stored
+                .filter(|stored| version_state.is_valid_row(name, stored))
+                .is_some_and(is_match)
+            {
                 return Ok(Some(name));
             }
         }
         // The object written before versioning was enabled sorts as the oldest version, regardless
         // of its age.
-        if lineup.null() == Some(VersionName::FIRST) {
+        if version_state.null() == Some(VersionName::FIRST) {
             let first = version_row(bucket, key, VersionName::FIRST);
-            let is_there = self.kept_version(bucket, &first).await?.is_some_and(is_it);
-            return Ok(is_there.then_some(VersionName::FIRST));
+            let exists = self.read_version_row(bucket, &first).await?.is_some_and(is_match);
+            return Ok(exists.then_some(VersionName::FIRST));
         }
         Ok(None)
     }

@@ -5,23 +5,24 @@ use bytes::Bytes;
 
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
-use crate::catalog::pages::page_start;
-use crate::catalog::records::ObjectHead;
+use crate::catalog::pagination::page_start;
+use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::{
-    KeptVersion, Lineup, ObjectRow, Place, VersionId, VersionName, versions_of_key,
+    ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
+    versions_of_key,
 };
 use crate::catalog::service::Catalog;
 use crate::codec::decode_format;
-use crate::directory::settings::lifecycle::Rank;
-use crate::directory::{BucketRecord, shards};
 use crate::env::UnixMillis;
+use crate::registry::settings::lifecycle::VersionPosition;
+use crate::registry::{BucketRecord, shards};
 use crate::replication::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };
 use crate::types::Key;
 
 use super::cursor::VersionCursor;
-use super::remove::Deletion;
+use super::remove::DeletionRequest;
 
 /// A request for one page of versions.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +44,7 @@ pub struct ListVersions {
 #[derive(Clone, Debug)]
 pub struct ListedVersion {
     /// The object's metadata. For a delete marker, only the key and the modification time are set.
-    pub head: ObjectHead,
+    pub head: ObjectRecord,
     /// The version ID that clients use.
     pub id: VersionId,
     /// Whether this is the current version.
@@ -51,7 +52,7 @@ pub struct ListedVersion {
     /// Whether this version is a delete marker.
     pub is_marker: bool,
     /// The write of the object record that was listed. It is set only for the current version.
-    pub(in crate::catalog) seen: Option<VersionOrder>,
+    pub(in crate::catalog) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
     name: VersionName,
 }
@@ -61,16 +62,20 @@ impl ListedVersion {
     /// Returns `None` if `rank` is `Current` but a concurrent update prevented the listing from
     /// identifying the current write.
     #[must_use]
-    pub fn expiry(&self, rank: Rank) -> Option<Deletion> {
+    pub fn expiry(&self, rank: VersionPosition) -> Option<DeletionRequest> {
         match rank {
             // Add a delete marker only if the listed write is still current.
-            Rank::Current => {
-                let condition = WriteCondition::Same(self.seen?);
-                Some(Deletion { condition, ..Deletion::default() })
+            VersionPosition::Current => {
+                let condition = WriteCondition::Same(self.record_write?);
+                Some(DeletionRequest { condition, ..DeletionRequest::default() })
             }
-            Rank::LoneMarker | Rank::Noncurrent { .. } => {
-                let seen = Some((self.name, rank));
-                Some(Deletion { version: Some(self.id), seen, ..Deletion::default() })
+            VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. } => {
+                let record_write = Some((self.name, rank));
+                Some(DeletionRequest {
+                    version: Some(self.id),
+                    seen: record_write,
+                    ..DeletionRequest::default()
+                })
             }
         }
     }
@@ -98,7 +103,7 @@ pub struct VersionsPage {
 }
 
 /// A page under construction.
-struct Filling {
+struct PageBuilder {
     page: VersionsPage,
     max: usize,
     /// The cursor over the version rows.
@@ -108,11 +113,11 @@ struct Filling {
 }
 
 /// The state of the key that is being listed, taken from its object record.
-struct Listed<'a> {
+struct ListedKey<'a> {
     key: &'a Key,
-    lineup: Lineup,
+    version_state: VersionState,
     /// The write that stored the object record.
-    seen: VersionOrder,
+    record_write: VersionOrder,
 }
 
 impl Catalog {
@@ -139,10 +144,10 @@ impl Catalog {
         let start = page_start(&request.prefix, request.delimiter.as_ref(), &request.after_key);
         let mut from = if after.is_some() { request.after_key.clone() } else { start };
         let rows =
-            || VersionCursor::of_slices(bucket, slices.clone(), &request.prefix, request.max);
+            || VersionCursor::of_shards(bucket, slices.clone(), &request.prefix, request.max);
         let served = ServiceLevel { level: bucket.level, degraded: false };
         let page = VersionsPage { entries: Vec::new(), next: None, served };
-        let mut filling = Filling { page, max: request.max, rows: rows(), after };
+        let mut builder = PageBuilder { page, max: request.max, rows: rows(), after };
         loop {
             let query = ScanQuery {
                 table: TableId::Objects,
@@ -150,40 +155,40 @@ impl Catalog {
                 prefix: request.prefix.clone(),
                 delimiter: request.delimiter.clone(),
                 from,
-                max: request.max + 1 - filling.page.entries.len().min(request.max),
+                max: request.max + 1 - builder.page.entries.len().min(request.max),
                 n: usize::from(bucket.n),
                 level: bucket.level,
                 shown: ScanVisibility::All,
             };
-            let heads = self.coordinator.scan(&query).await?;
+            let object_rows = self.coordinator.scan(&query).await?;
             // Restart the cursor. Rows read before these object records may lack versions that
             // became noncurrent since.
-            filling.rows = rows();
-            filling.page.served.degraded |= heads.served.degraded;
-            for entry in heads.entries {
-                self.take_entry(bucket, entry, &mut filling).await?;
-                if filling.is_full() {
-                    return Ok(filling.page.cut(request.max));
+            builder.rows = rows();
+            builder.page.served.degraded |= object_rows.served.degraded;
+            for entry in object_rows.entries {
+                self.add_entry(bucket, entry, &mut builder).await?;
+                if builder.is_full() {
+                    return Ok(builder.page.truncated(request.max));
                 }
             }
-            match heads.next {
+            match object_rows.next {
                 Some(next) => from = next,
-                None => return Ok(filling.page),
+                None => return Ok(builder.page),
             }
         }
     }
 
     /// Adds a common prefix or the versions of one key to the page, up to one entry beyond the
     /// limit.
-    async fn take_entry(
+    async fn add_entry(
         &self,
         bucket: &BucketRecord,
         entry: ScanEntry,
-        filling: &mut Filling,
+        builder: &mut PageBuilder,
     ) -> Result<(), CatalogError> {
         let (key, record) = match entry {
             ScanEntry::Prefix(prefix) => {
-                filling.page.entries.push(VersionEntry::CommonPrefix(prefix));
+                builder.page.entries.push(VersionEntry::CommonPrefix(prefix));
                 return Ok(());
             }
             ScanEntry::Row { sort, record } => {
@@ -193,28 +198,31 @@ impl Catalog {
             }
         };
         let head = decode_format::<ObjectRow>(&record)?;
-        let Some(lineup) = Lineup::of(&head) else { return Ok(()) };
-        let listed = Listed { key: &key, lineup, seen: head.version.first_order() };
-        let after = filling.after.as_ref().filter(|(after, _)| *after == *key.as_bytes());
+        let Some(version_state) = VersionState::of(&head) else { return Ok(()) };
+        let listed =
+            ListedKey { key: &key, version_state, record_write: head.version.first_order() };
+        let after = builder.after.as_ref().filter(|(after, _)| *after == *key.as_bytes());
         // If the `null` version no longer exists, continue after the current version.
         let after = after.map(|(_, id)| match id {
             VersionId::Named(name) => *name,
-            VersionId::Null => lineup.null().unwrap_or(lineup.name),
+            VersionId::Null => version_state.null().unwrap_or(version_state.name),
         });
-        if lineup.place == Place::Head && after.is_none_or(|after| lineup.name < after) {
-            let current = KeptVersion::of(&head, &lineup, Bytes::new());
-            filling.page.push(&listed, lineup.name, current);
+        if version_state.place == VersionLocation::ObjectRecord
+            && after.is_none_or(|after| version_state.name < after)
+        {
+            let current = VersionContents::of(&head, &version_state, Bytes::new());
+            builder.page.push(&listed, version_state.name, current);
         }
-        self.take_rows(bucket, listed, after, filling).await
+        self.add_version_rows(bucket, listed, after, builder).await
     }
 
     /// Adds the version rows of one key to the page.
-    async fn take_rows(
+    async fn add_version_rows(
         &self,
         bucket: &BucketRecord,
-        mut listed: Listed<'_>,
+        mut listed: ListedKey<'_>,
         after: Option<VersionName>,
-        filling: &mut Filling,
+        builder: &mut PageBuilder,
     ) -> Result<(), CatalogError> {
         let key = listed.key;
         let mut start = versions_of_key(key.as_bytes()).to_vec();
@@ -223,36 +231,40 @@ impl Catalog {
             start.push(0);
         }
         let start = Bytes::from(start);
-        let is_current = |name, lineup: &Lineup| lineup.place == Place::Row && name == lineup.name;
-        let mut is_certain = listed.lineup.place == Place::Head || after.is_some();
-        while (listed.lineup.has_others || !is_certain) && !filling.is_full() {
-            let row = filling.rows.next_from(&self.coordinator, key.as_bytes(), &start).await?;
-            let is_first = |(name, _): &(VersionName, _)| is_current(*name, &listed.lineup);
+        let is_current = |name, version_state: &VersionState| {
+            version_state.place == VersionLocation::OwnRow && name == version_state.name
+        };
+        let mut is_certain =
+            listed.version_state.place == VersionLocation::ObjectRecord || after.is_some();
+        while (listed.version_state.has_others || !is_certain) && !builder.is_full() {
+            let row = builder.rows.next_from(&self.coordinator, key.as_bytes(), &start).await?;
+            let is_first = |(name, _): &(VersionName, _)| is_current(*name, &listed.version_state);
             if !is_certain && !row.as_ref().is_some_and(is_first) {
                 // The object record points to a version that is being deleted. Finish the deletion
                 // before any client observes it.
-                self.end_deletion_of_current(bucket, key).await?;
-                let Some(now) = self.read_head(bucket, key).await?.row else { return Ok(()) };
-                let Some(lineup) = Lineup::of(&now) else { return Ok(()) };
-                listed = Listed { key, lineup, seen: now.version.first_order() };
+                self.finish_current_deletion(bucket, key).await?;
+                let Some(now) = self.read_object_row(bucket, key).await?.row else { return Ok(()) };
+                let Some(version_state) = VersionState::of(&now) else { return Ok(()) };
+                listed = ListedKey { key, version_state, record_write: now.version.first_order() };
             }
             is_certain = true;
             let Some((name, row)) = row else { break };
             // Skip a row that is only a copy of the version in the object record.
-            let lineup = &listed.lineup;
-            let is_shown = |kept: &KeptVersion| {
-                lineup.has(name, kept) && (name < lineup.name || is_current(name, lineup))
+            let version_state = &listed.version_state;
+            let is_shown = |stored: &VersionContents| {
+                version_state.is_valid_row(name, stored)
+                    && (name < version_state.name || is_current(name, version_state))
             };
-            if let Some(kept) = row.kept.filter(is_shown) {
-                filling.page.push(&listed, name, kept);
+            if let Some(stored) = row.stored.filter(is_shown) {
+                builder.page.push(&listed, name, stored);
             }
         }
-        filling.page.served.degraded |= filling.rows.is_degraded;
+        builder.page.served.degraded |= builder.rows.is_degraded;
         Ok(())
     }
 }
 
-impl Filling {
+impl PageBuilder {
     /// Returns whether the page has more entries than its limit.
     fn is_full(&self) -> bool {
         self.page.entries.len() > self.max
@@ -260,21 +272,22 @@ impl Filling {
 }
 
 impl VersionsPage {
-    fn push(&mut self, of: &Listed<'_>, name: VersionName, kept: KeptVersion) {
-        let key = of.key;
-        let id = if kept.is_null { VersionId::Null } else { VersionId::Named(name) };
-        let modified = UnixMillis(kept.written.millis());
-        let is_marker = kept.object.is_none();
-        let marker = || ObjectHead { modified, ..ObjectHead::nothing(key, &Version::unminted()) };
-        let head = kept.object.map_or_else(marker, |object| object.head(key, modified));
-        let is_latest = name == of.lineup.name;
-        let seen = is_latest.then_some(of.seen);
-        let listed = ListedVersion { head, id, is_latest, is_marker, seen, name };
+    fn push(&mut self, listed_key: &ListedKey<'_>, name: VersionName, stored: VersionContents) {
+        let key = listed_key.key;
+        let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
+        let modified = UnixMillis(stored.written.millis());
+        let is_marker = stored.object.is_none();
+        let marker =
+            || ObjectRecord { modified, ..ObjectRecord::of_deleted(key, &Version::unminted()) };
+        let head = stored.object.map_or_else(marker, |object| object.head(key, modified));
+        let is_latest = name == listed_key.version_state.name;
+        let record_write = is_latest.then_some(listed_key.record_write);
+        let listed = ListedVersion { head, id, is_latest, is_marker, record_write, name };
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }
 
     /// Truncates the page to `max` entries and sets the start of the next page.
-    fn cut(mut self, max: usize) -> Self {
+    fn truncated(mut self, max: usize) -> Self {
         self.entries.truncate(max);
         self.next = self.entries.last().map(|last| match last {
             VersionEntry::CommonPrefix(prefix) => (prefix.clone(), None),

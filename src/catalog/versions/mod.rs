@@ -10,7 +10,7 @@
 //!    leaves the object record. The object record is replaced only if it still matches the stored
 //!    copy.
 //! 2. A version moves from the object record to its own row once, and never moves back. If such a
-//!    version becomes current again, the object record points to its row (`Place::Row`). A
+//!    version becomes current again, the object record points to its row (`Place::OwnRow`). A
 //!    version's tags and locks are therefore updated in only one place at a time.
 //! 3. A key without an object record, or with a tombstone, has no versions. The object records
 //!    alone determine whether a bucket is empty.
@@ -52,9 +52,9 @@ mod rows;
 
 pub use amend::ChangeLock;
 pub use list::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
-pub use remove::{Deletion, Removal};
+pub use remove::{DeletionRequest, DeletionResult};
 
-pub(super) use amend::ChangeObject;
+pub(super) use amend::UpdateObjectFn;
 pub(super) use cursor::VersionCursor;
-pub(super) use find::{CLOCKS_DIFFER_MAX, FoundVersion, by_any_clock, started};
-pub(super) use rows::NewVersion;
+pub(super) use find::{CLOCK_SKEW_MAX, FoundVersion, earliest_version_time, minus_clock_skew};
+pub(super) use rows::VersionUpdate;

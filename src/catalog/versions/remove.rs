@@ -6,28 +6,28 @@ use bytes::Bytes;
 
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
-use crate::catalog::head::NewHead;
-use crate::catalog::keys::{object_name, object_row, upload_row};
 use crate::catalog::locks::Bypass;
+use crate::catalog::object_record::RecordUpdate;
+use crate::catalog::row_keys::{object_name, object_row, upload_row};
 use crate::catalog::rows::{
-    KeptVersion, Lineup, ObjectRow, Place, UploadKind, UploadRow, UploadState, VersionId,
-    VersionName, VersionRow, repeated,
+    ObjectRow, UploadKind, UploadRow, UploadState, VersionContents, VersionId, VersionLocation,
+    VersionName, VersionRow, VersionState, without_data,
 };
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::causality::HybridTime;
-use crate::directory::BucketRecord;
-use crate::directory::settings::lifecycle::Rank;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
+use crate::registry::BucketRecord;
+use crate::registry::settings::lifecycle::VersionPosition;
 use crate::replication::{ReadDetail, ServiceLevel, VersionOrder};
 use crate::types::{Key, UploadId};
 
 use super::cursor::VersionCursor;
-use super::rows::{NewVersion, version_row};
+use super::rows::{VersionUpdate, version_row};
 
 /// The result of a deletion.
 #[derive(Clone, Copy, Debug)]
-pub struct Removal {
+pub struct DeletionResult {
     /// The version that was deleted, or the delete marker that was created.
     pub version: Option<VersionId>,
     /// Whether `version` is a delete marker.
@@ -38,7 +38,7 @@ pub struct Removal {
 
 /// A request to delete an object or one of its versions.
 #[derive(Clone, Debug, Default)]
-pub struct Deletion {
+pub struct DeletionRequest {
     /// The version to delete permanently. If `None`, the current object is deleted, which adds a
     /// delete marker in a versioned bucket.
     pub version: Option<VersionId>,
@@ -48,24 +48,24 @@ pub struct Deletion {
     pub bypass: Bypass,
     /// The expected name and rank of the version. Since the caller listed it, another version may
     /// have become `null`, or a noncurrent version may have become current.
-    pub seen: Option<(VersionName, Rank)>,
+    pub seen: Option<(VersionName, VersionPosition)>,
 }
 
-impl Deletion {
-    fn judge(&self, kept: &KeptVersion, now: UnixMillis) -> Result<(), CatalogError> {
-        let object = kept.object.as_ref();
-        object.map_or(Ok(()), |object| object.lock.allow_deletion(self.bypass, now))?;
-        self.condition.judge_version(object, kept.written)
+impl DeletionRequest {
+    fn check_allowed(&self, stored: &VersionContents, now: UnixMillis) -> Result<(), CatalogError> {
+        let object = stored.object.as_ref();
+        object.map_or(Ok(()), |object| object.lock.check_deletion(self.bypass, now))?;
+        self.condition.evaluate_version(object, stored.written)
     }
 }
 
 /// The parameters for writing a tombstone to a version's row.
-struct Burial<'a> {
+struct VersionTombstone<'a> {
     name: VersionName,
     /// The write of the object record that still holds the version, if any. The tombstone applies
     /// only to that write.
-    in_head: Option<VersionOrder>,
-    deletion: &'a Deletion,
+    record_write: Option<VersionOrder>,
+    deletion: &'a DeletionRequest,
 }
 
 impl Catalog {
@@ -79,27 +79,27 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         version: VersionId,
-        deletion: Deletion,
-    ) -> Result<Removal, CatalogError> {
+        deletion: DeletionRequest,
+    ) -> Result<DeletionResult, CatalogError> {
         let clock = &self.coordinator.site().clock;
-        let until = self.patience_ends();
-        let _turn = self.turn(bucket, key, until).await?;
+        let deadline = self.retry_deadline();
+        let _key_guard = self.lock_key(bucket, key, deadline).await?;
         let mut bucket = bucket.clone();
         loop {
             match self.try_to_remove(&bucket, key, version, &deletion).await {
-                Err(CatalogError::Overtaken) if clock.monotonic() < until => {
+                Err(CatalogError::Overtaken) if clock.monotonic() < deadline => {
                     probe::sometimes("a version deletion loses a race");
-                    self.pause_after_overtaking().await;
+                    self.back_off().await;
                 }
-                Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
-                    let fresh = self.directory.refreshed(&bucket).await;
+                Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
+                    let fresh = self.directory.refresh_bucket(&bucket).await;
                     let fresh = fresh.map_err(CatalogError::from);
                     // The version may already have been deleted.
-                    bucket = fresh.map_err(CatalogError::after_a_durable_step)?;
+                    bucket = fresh.map_err(CatalogError::after_durable_step)?;
                 }
                 removed => {
                     return removed.map_err(|error| match error {
-                        CatalogError::BucketChanging => error.after_a_durable_step(),
+                        CatalogError::BucketChanging => error.after_durable_step(),
                         _ if deletion.condition.is_always() => error.without_condition(),
                         _ => error,
                     });
@@ -118,8 +118,8 @@ impl Catalog {
         let site = self.coordinator.site();
         let is_alone = self.coordinator.layout()?.members().len() < 2;
         let is_known = is_alone || site.clocks.is_heard(site.clock.monotonic());
-        let is_believed = is_known || is_planted(Mutation::BelieveOwnClock);
-        Ok(if is_believed { site.time_of_day() } else { UnixMillis(0) })
+        let is_trusted = is_known || is_planted(Mutation::BelieveOwnClock);
+        Ok(if is_trusted { site.time_of_day() } else { UnixMillis(0) })
     }
 
     async fn try_to_remove(
@@ -127,57 +127,67 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         version: VersionId,
-        deletion: &Deletion,
-    ) -> Result<Removal, CatalogError> {
-        let begun = self.coordinator.site().now();
-        let read = self.read_head(bucket, key).await?;
-        let told = Some(version).filter(|_| bucket.is_versioned());
-        let absent = Removal { version: told, is_marker: false, served: read.served };
-        let lineup = read.row.as_ref().and_then(Lineup::of);
-        let named = lineup.and_then(|lineup| lineup.named(version));
-        let (Some(standing), Some(lineup), Some(name)) = (read.row, lineup, named) else {
+        deletion: &DeletionRequest,
+    ) -> Result<DeletionResult, CatalogError> {
+        let started_at = self.coordinator.site().now();
+        let read = self.read_object_row(bucket, key).await?;
+        let reported_version = Some(version).filter(|_| bucket.is_versioned());
+        let absent =
+            DeletionResult { version: reported_version, is_marker: false, served: read.served };
+        let version_state = read.row.as_ref().and_then(VersionState::of);
+        let named = version_state.and_then(|version_state| version_state.resolve(version));
+        let (Some(current_record), Some(version_state), Some(name)) =
+            (read.row, version_state, named)
+        else {
             return Ok(absent);
         };
         if let Some((seen, rank)) = deletion.seen
-            && !(name == seen && self.has_rank(bucket, key, (&lineup, name), rank).await?)
+            && !(name == seen && self.has_rank(bucket, key, (&version_state, name), rank).await?)
         {
             return Err(CatalogError::ConditionFailed);
         }
-        let is_in_head = name == lineup.name && lineup.place == Place::Head;
-        let in_head = is_in_head.then(|| standing.version.first_order());
-        let kept = if is_in_head {
-            let kept = KeptVersion::of(&standing, &lineup, Bytes::new());
-            deletion.judge(&kept, self.time_for_locks()?)?;
-            Some(kept)
+        let is_in_record =
+            name == version_state.name && version_state.place == VersionLocation::ObjectRecord;
+        let record_write = is_in_record.then(|| current_record.version.first_order());
+        let stored = if is_in_record {
+            let stored = VersionContents::of(&current_record, &version_state, Bytes::new());
+            deletion.check_allowed(&stored, self.time_for_locks()?)?;
+            Some(stored)
         } else {
-            let kept = self.kept_version(bucket, &version_row(bucket, key, name)).await?;
-            kept.filter(|kept| lineup.has(name, kept))
+            let stored = self.read_version_row(bucket, &version_row(bucket, key, name)).await?;
+            stored.filter(|stored| version_state.is_valid_row(name, stored))
         };
-        let Some(kept) = kept else {
+        let Some(stored) = stored else {
             // The gateway that deleted the version may have crashed before it updated the object
             // record.
-            self.end_deletion_of_current(bucket, key).await?;
+            self.finish_current_deletion(bucket, key).await?;
             return Ok(absent);
         };
-        if let Some(upload) = kept.object.as_ref().and_then(|object| object.upload) {
+        if let Some(upload) = stored.object.as_ref().and_then(|object| object.upload) {
             // Mark the upload first, so that a retried completion cannot recreate the deleted
             // version.
-            self.close_completed(bucket, key, upload, &kept).await?;
+            self.mark_upload_completed(bucket, key, upload, &stored).await?;
         }
-        self.bury_version(bucket, key, Burial { name, in_head, deletion }, begun).await?;
+        self.write_version_tombstone(
+            bucket,
+            key,
+            VersionTombstone { name, record_write, deletion },
+            started_at,
+        )
+        .await?;
         probe::crash_point("version deleted, object record not checked");
-        match self.end_deletion_of_current(bucket, key).await {
+        match self.finish_current_deletion(bucket, key).await {
             // The caller retries the remaining steps with the current bucket record.
             Err(error @ CatalogError::BucketChanging) => return Err(error),
-            ended => ended.map_err(CatalogError::after_a_durable_step)?,
+            result => result.map_err(CatalogError::after_durable_step)?,
         }
-        if is_in_head {
-            let stands = self.still_stands(bucket, key, name).await;
-            if stands.map_err(CatalogError::after_a_durable_step)? {
+        if is_in_record {
+            let exists = self.still_exists(bucket, key, name).await;
+            if exists.map_err(CatalogError::after_durable_step)? {
                 return Err(CatalogError::Overtaken);
             }
         }
-        Ok(Removal { is_marker: kept.object.is_none(), ..absent })
+        Ok(DeletionResult { is_marker: stored.object.is_none(), ..absent })
     }
 
     /// Returns whether the version `name` still has `rank`.
@@ -185,148 +195,169 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        (lineup, name): (&Lineup, VersionName),
-        rank: Rank,
+        (version_state, name): (&VersionState, VersionName),
+        rank: VersionPosition,
     ) -> Result<bool, CatalogError> {
-        let is_current = name == lineup.name;
+        let is_current = name == version_state.name;
         Ok(match rank {
-            Rank::Current => is_current,
-            Rank::Noncurrent { .. } => !is_current,
-            Rank::LoneMarker => is_current && self.newest_row(bucket, key, lineup).await?.is_none(),
+            VersionPosition::Current => is_current,
+            VersionPosition::Noncurrent { .. } => !is_current,
+            VersionPosition::LoneMarker => {
+                is_current && self.newest_row(bucket, key, version_state).await?.is_none()
+            }
         })
     }
 
     /// Returns whether a version survived its tombstone. That happens if its tags or locks were
     /// changed concurrently, because the tombstone applies only to the earlier write. A newer
     /// version may also have moved it to its own row since.
-    async fn still_stands(
+    async fn still_exists(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         name: VersionName,
     ) -> Result<bool, CatalogError> {
-        let head = self.read_head(bucket, key).await?.row;
-        let lineup = head.as_ref().and_then(Lineup::of);
-        if lineup.is_some_and(|lineup| lineup.name == name && lineup.place == Place::Head) {
+        let head = self.read_object_row(bucket, key).await?.row;
+        let version_state = head.as_ref().and_then(VersionState::of);
+        if version_state.is_some_and(|version_state| {
+            version_state.name == name && version_state.place == VersionLocation::ObjectRecord
+        }) {
             return Ok(true);
         }
         // A version is copied to its row before it leaves the object record.
-        Ok(self.kept_version(bucket, &version_row(bucket, key, name)).await?.is_some())
+        Ok(self.read_version_row(bucket, &version_row(bucket, key, name)).await?.is_some())
     }
 
     /// Marks a version's upload as completed, in case the completing gateway crashed before doing
     /// so.
-    async fn close_completed(
+    async fn mark_upload_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        kept: &KeptVersion,
+        stored: &VersionContents,
     ) -> Result<(), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let found = self.read::<UploadRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
-        let (Some(UploadKind::Upload { initiated, object, state }), Some(made)) =
-            (found.map(|row| row.kind), &kept.object)
+        let found = self
+            .read::<UploadRow>(&row, ReplicationParams::of(bucket), ReadDetail::Record)
+            .await?
+            .row;
+        let (Some(UploadKind::Upload { initiated, object, state }), Some(completed)) =
+            (found.map(|row| row.kind), &stored.object)
         else {
             return Ok(());
         };
         if !matches!(state, UploadState::Open | UploadState::Completing { .. }) {
             return Ok(());
         }
-        let modified = UnixMillis(kept.written.millis());
-        let state =
-            UploadState::Completed { head: Box::new(made.clone()), modified, overtaken: false };
+        let modified = UnixMillis(stored.written.millis());
+        let state = UploadState::Completed {
+            head: Box::new(completed.clone()),
+            modified,
+            outcome_unknown: false,
+        };
         let kind = UploadKind::Upload { initiated, object, state };
-        let make = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
-        let begun = self.coordinator.site().now();
-        self.write_current(bucket, &row, make, &Bytes::new(), begun).await.map(drop)
+        let update = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
+        let started_at = self.coordinator.site().now();
+        self.write_current(bucket, &row, update, &Bytes::new(), started_at).await.map(drop)
     }
 
-    async fn bury_version(
+    async fn write_version_tombstone(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        Burial { name, in_head, deletion }: Burial<'_>,
-        begun: HybridTime,
+        VersionTombstone { name, record_write, deletion }: VersionTombstone<'_>,
+        started_at: HybridTime,
     ) -> Result<(), CatalogError> {
         let (deletion, now) = (deletion.clone(), self.time_for_locks()?);
-        let make = move |row: Option<&VersionRow>| {
-            let judged = |row: &VersionRow| match &row.kept {
+        let update = move |row: Option<&VersionRow>| {
+            let check_row = |row: &VersionRow| match &row.stored {
                 Some(_) if is_planted(Mutation::LockUnasked) => Ok(()),
-                Some(kept) => deletion.judge(kept, now),
+                Some(stored) => deletion.check_allowed(stored, now),
                 None => Err(CatalogError::Superseded),
             };
-            match (in_head, row) {
+            match (record_write, row) {
                 (Some(order), Some(row)) if row.source > order => Err(CatalogError::Overtaken),
                 (Some(order), Some(row)) if row.source == order => {
-                    judged(row).map(|()| NewVersion { source: order, kept: None })
+                    check_row(row).map(|()| VersionUpdate { source: order, stored: None })
                 }
-                (Some(order), _) => Ok(NewVersion { source: order, kept: None }),
+                (Some(order), _) => Ok(VersionUpdate { source: order, stored: None }),
                 (None, Some(row)) => {
-                    judged(row).map(|()| NewVersion { source: row.source, kept: None })
+                    check_row(row).map(|()| VersionUpdate { source: row.source, stored: None })
                 }
                 (None, None) => Err(CatalogError::Superseded),
             }
         };
-        match self.decide_version(bucket, &version_row(bucket, key, name), begun, make).await {
+        match self
+            .update_version_row(bucket, &version_row(bucket, key, name), started_at, update)
+            .await
+        {
             // The version was already deleted.
             Err(CatalogError::Superseded) => Ok(()),
-            buried => buried,
+            result => result,
         }
     }
 
     /// Promotes the newest remaining version if the current version has been deleted.
-    pub(super) async fn end_deletion_of_current(
+    pub(super) async fn finish_current_deletion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<(), CatalogError> {
-        let until = self.patience_ends();
+        let deadline = self.retry_deadline();
         loop {
-            match self.try_to_end_deletion(bucket, key).await {
+            match self.try_finish_current_deletion(bucket, key).await {
                 Err(CatalogError::Overtaken)
-                    if self.coordinator.site().clock.monotonic() < until => {}
-                ended => return ended,
+                    if self.coordinator.site().clock.monotonic() < deadline => {}
+                result => return result,
             }
         }
     }
 
-    async fn try_to_end_deletion(
+    async fn try_finish_current_deletion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<(), CatalogError> {
-        let begun = self.coordinator.site().now();
-        let standing = self.read_head(bucket, key).await?.row;
-        let lineup = standing.as_ref().and_then(Lineup::of);
-        let (Some(standing), Some(lineup)) = (standing, lineup) else { return Ok(()) };
-        let row = version_row(bucket, key, lineup.name);
-        let current =
-            self.read::<VersionRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
-        let seen = standing.version.first_order();
-        let is_deleted = match (lineup.place, &current) {
-            (Place::Row, current) => current.as_ref().is_none_or(|row| row.kept.is_none()),
-            (Place::Head, Some(row)) => row.kept.is_none() && row.source == seen,
-            (Place::Head, None) => false,
+        let started_at = self.coordinator.site().now();
+        let current_record = self.read_object_row(bucket, key).await?.row;
+        let version_state = current_record.as_ref().and_then(VersionState::of);
+        let (Some(current_record), Some(version_state)) = (current_record, version_state) else {
+            return Ok(());
+        };
+        let row = version_row(bucket, key, version_state.name);
+        let current = self
+            .read::<VersionRow>(&row, ReplicationParams::of(bucket), ReadDetail::Record)
+            .await?
+            .row;
+        let seen = current_record.version.first_order();
+        let is_deleted = match (version_state.place, &current) {
+            (VersionLocation::OwnRow, current) => {
+                current.as_ref().is_none_or(|row| row.stored.is_none())
+            }
+            (VersionLocation::ObjectRecord, Some(row)) => {
+                row.stored.is_none() && row.source == seen
+            }
+            (VersionLocation::ObjectRecord, None) => false,
         };
         if !is_deleted {
             return Ok(());
         }
-        let next = self.newest_row(bucket, key, &lineup).await?;
-        let new = next.map_or_else(NewHead::default, |(name, kept)| NewHead {
-            object: kept.object.as_ref().map(repeated),
-            written: Some(kept.written),
-            lineup: Some(lineup.back_to(name, &kept)),
-            ..NewHead::default()
+        let next = self.newest_row(bucket, key, &version_state).await?;
+        let new = next.map_or_else(RecordUpdate::default, |(name, stored)| RecordUpdate {
+            object: stored.object.as_ref().map(without_data),
+            written: Some(stored.written),
+            lineup: Some(version_state.reverted_to(name, &stored)),
+            ..RecordUpdate::default()
         });
-        let make = move |standing: Option<&ObjectRow>, _: &Bytes| match standing
+        let update = move |current_record: Option<&ObjectRow>, _: &Bytes| match current_record
             .map(|row| row.version.first_order())
             == Some(seen)
         {
             true => Ok(new.clone()),
             false => Err(CatalogError::Overtaken),
         };
-        self.decide_head(bucket, key, Arc::new(make), begun).await?;
+        self.update_object_row(bucket, key, Arc::new(update), started_at).await?;
         probe::sometimes("an older version becomes current again");
         Ok(())
     }
@@ -335,14 +366,16 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        lineup: &Lineup,
-    ) -> Result<Option<(VersionName, KeptVersion)>, CatalogError> {
+        version_state: &VersionState,
+    ) -> Result<Option<(VersionName, VersionContents)>, CatalogError> {
         let object = object_name(&object_row(bucket, key));
-        let mut rows = VersionCursor::of_key(&object, Copies::of(bucket));
+        let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));
         while let Some((name, row)) = rows.next_of(&self.coordinator, &object.sort).await? {
-            let kept = row.kept.filter(|kept| lineup.has(name, kept) && name != lineup.name);
-            if let Some(kept) = kept {
-                return Ok(Some((name, kept)));
+            let stored = row.stored.filter(|stored| {
+                version_state.is_valid_row(name, stored) && name != version_state.name
+            });
+            if let Some(stored) = stored {
+                return Ok(Some((name, stored)));
             }
         }
         Ok(None)

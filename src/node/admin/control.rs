@@ -21,17 +21,15 @@ use crate::admin::{
 };
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{SecretChange, SecretReport};
-use crate::catalog::{CatalogError, OwnerHolds};
+use crate::catalog::{CatalogError, ReplicaContents};
 use crate::causality::Stamp;
-use crate::directory::settings::{BucketSettings, Quota, Rights, SettingsChange};
-use crate::directory::{
-    BucketName, BucketRecord, CreateBucket, Credential, DirectoryError, OwnerId,
-};
 use crate::env::Monotonic;
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
 use crate::node::secrets::Secrets;
 use crate::node::start::Node;
+use crate::registry::settings::{BucketSettings, Quota, Rights, SettingsChange};
+use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
 use crate::s3::Health;
@@ -84,16 +82,16 @@ impl Belongings {
 
 impl Control {
     /// Converts a registry error into an admin API error.
-    pub(super) fn refusal(&self, error: DirectoryError) -> AdminError {
+    pub(super) fn refusal(&self, error: RegistryError) -> AdminError {
         let kind = match error {
-            DirectoryError::NoSuchBucket | DirectoryError::NoSuchCredential => ErrorKind::NotFound,
-            DirectoryError::BucketTaken
-            | DirectoryError::BucketOwned
-            | DirectoryError::BucketNotEmpty
-            | DirectoryError::BucketChanging
-            | DirectoryError::CredentialExists => ErrorKind::Conflict,
-            DirectoryError::Refused { .. } => ErrorKind::Invalid,
-            DirectoryError::Unavailable { .. } => ErrorKind::Unavailable,
+            RegistryError::NoSuchBucket | RegistryError::NoSuchCredential => ErrorKind::NotFound,
+            RegistryError::BucketTaken
+            | RegistryError::BucketOwned
+            | RegistryError::BucketNotEmpty
+            | RegistryError::BucketChanging
+            | RegistryError::CredentialExists => ErrorKind::Conflict,
+            RegistryError::Refused { .. } => ErrorKind::Invalid,
+            RegistryError::Unavailable { .. } => ErrorKind::Unavailable,
             _ => ErrorKind::Internal,
         };
         self.failure(kind, &error)
@@ -223,7 +221,7 @@ impl Control {
         })
     }
 
-    fn replica(&self, node: NodeId, role: Role, holds: &OwnerHolds) -> Replica {
+    fn replica(&self, node: NodeId, role: Role, holds: &ReplicaContents) -> Replica {
         let peers = self.node.membership.gossip().peers();
         let peer = peers.iter().find(|peer| peer.node == node);
         let name = self.node.coordinator.peers().name_of(node);
@@ -232,10 +230,10 @@ impl Control {
             .and_then(|layout| layout.member(node).map(|member| member.zone.clone()))
             .unwrap_or_else(|| Zone::new("?"));
         let (holding, stamp) = match holds {
-            OwnerHolds::Object(stamp) => (Holding::Object, Some(stamp)),
-            OwnerHolds::Deleted(stamp) => (Holding::Deleted, Some(stamp)),
-            OwnerHolds::Nothing => (Holding::Nothing, None),
-            OwnerHolds::Unknown(_) => (Holding::Unknown, None),
+            ReplicaContents::Object(stamp) => (Holding::Object, Some(stamp)),
+            ReplicaContents::Deleted(stamp) => (Holding::Deleted, Some(stamp)),
+            ReplicaContents::Nothing => (Holding::Nothing, None),
+            ReplicaContents::Unknown(_) => (Holding::Unknown, None),
         };
         Replica {
             name,
@@ -372,7 +370,7 @@ impl ClusterControl for Control {
             self.node.catalog.locate(&bucket, &key).await.map_err(|error| self.untold(error))?;
         let owners =
             location.owners.iter().map(|(node, holds)| self.replica(*node, Role::Owner, holds));
-        let unasked = OwnerHolds::Unknown("fallback nodes are not queried".into());
+        let unasked = ReplicaContents::Unknown("fallback nodes are not queried".into());
         let fallbacks =
             location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &unasked));
         Ok(Location {
@@ -391,7 +389,7 @@ impl ClusterControl for Control {
 
     async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError> {
         let name: BucketName =
-            request.name.parse().map_err(|error: crate::directory::InvalidBucketName| {
+            request.name.parse().map_err(|error: crate::registry::InvalidBucketName| {
                 AdminError::new(ErrorKind::Invalid, error.to_string())
             })?;
         let owner = match &request.owner {

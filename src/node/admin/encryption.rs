@@ -9,12 +9,12 @@ use crate::admin::{
     KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 use crate::catalog::{KeyCensus, RetireError, WhenInUse};
-use crate::directory::{Directory, DirectoryError, NamedKey};
+use crate::registry::{NamedKey, Registry, RegistryError};
 
 use super::control::Control;
 
 /// Returns the cluster's encryption setting and all generations of its keys.
-fn report(directory: &Directory) -> EncryptionReport {
+fn report(directory: &Registry) -> EncryptionReport {
     let keys = directory.named_keys();
     let info = |(place, key): (usize, &NamedKey)| EncryptionKeyInfo {
         name: key.name.clone(),
@@ -95,14 +95,14 @@ impl Control {
             };
         Err(match error {
             RetireError::InUse(census) => still_in_use(&request, &self.usage_report(census)),
-            RetireError::Directory(DirectoryError::NoSuchCredential) => {
+            RetireError::Directory(RegistryError::NoSuchCredential) => {
                 let message = format!(
                     "key '{name}' has no generation {generation} in this cluster (to retire a \
                      version of a Vault key, set min_decryption_version in Vault)"
                 );
                 AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list --full")
             }
-            RetireError::Directory(error @ DirectoryError::Refused { .. }) => {
+            RetireError::Directory(error @ RegistryError::Refused { .. }) => {
                 self.refusal(error).next(format!("quorate encryption rotate {name}"))
             }
             RetireError::Directory(error) => self.refusal(error),
@@ -136,12 +136,12 @@ impl Control {
         };
         match changed {
             Ok(()) => Ok(report(directory)),
-            Err(DirectoryError::CredentialExists) => {
+            Err(RegistryError::CredentialExists) => {
                 let message = format!("key '{name}' already exists");
                 let next = format!("quorate encryption rotate {name}");
                 Err(AdminError::new(ErrorKind::Conflict, message).next(&next))
             }
-            Err(DirectoryError::NoSuchCredential) => {
+            Err(RegistryError::NoSuchCredential) => {
                 let message =
                     format!("key '{name}' or the requested generation of it does not exist");
                 Err(AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list"))

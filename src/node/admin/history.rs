@@ -2,7 +2,7 @@
 
 use crate::admin::{BytesReport, ExtentInfo, HistoryQuery, HistoryReport, ShareInfo, WriteInfo};
 use crate::blob::Share;
-use crate::catalog::{KeptBody, KeptExtent, LostWrite, ObjectHistory, StandingWrite};
+use crate::catalog::{BodyPlacement, CurrentWrite, ExtentPlacement, LostWrite, ObjectHistory};
 use crate::types::{NodeId, name_of};
 
 use super::control::{Control, stamp_text};
@@ -30,7 +30,7 @@ impl Control {
 
 impl Control {
     /// Converts the placement of an object's replicas or fragments into its API form.
-    pub(super) fn bytes_report(&self, query: HistoryQuery, kept: KeptBody) -> BytesReport {
+    pub(super) fn bytes_report(&self, query: HistoryQuery, kept: BodyPlacement) -> BytesReport {
         let names = self.node.names();
         let share = |(node, share): (NodeId, Share)| ShareInfo {
             node: name_of(&names, node),
@@ -41,7 +41,7 @@ impl Control {
                 Share::Unknown(_) => "unknown".to_owned(),
             },
         };
-        let extent = |KeptExtent { extent, owners }| ExtentInfo {
+        let extent = |ExtentPlacement { extent, owners }| ExtentInfo {
             id: extent.id.to_string(),
             bytes: extent.length,
             code: extent.code,
@@ -58,7 +58,7 @@ impl Control {
     }
 }
 
-fn standing(write: StandingWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
+fn standing(write: CurrentWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
     let entry = |(actor, count): (crate::causality::Actor, u64)| {
         format!("{}.{}.{}:{count}", name(actor.node), actor.boot, actor.stint)
     };

@@ -7,8 +7,8 @@ use crate::admin::{
     ObjectPart, SkippedShard,
 };
 use crate::catalog::{ObjectAtRisk, WeakestPart};
-use crate::directory::BucketRecord;
 use crate::object_health::{Evidence, ListQuery};
+use crate::registry::BucketRecord;
 use crate::topology::Transfers;
 
 use super::control::Control;

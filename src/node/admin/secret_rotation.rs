@@ -7,10 +7,10 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use crate::admin::{AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport};
-use crate::directory::SecretState;
 use crate::env::blocking;
 use crate::node::config::{Kept, KeptError};
 use crate::node::secrets::Secrets;
+use crate::registry::SecretState;
 use crate::types::name_of;
 
 use super::control::Control;

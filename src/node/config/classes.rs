@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 
-use crate::catalog::{ClassSettings, Keeping};
-use crate::directory::settings::StorageClass;
+use crate::catalog::{ClassSettings, RedundancyScheme};
+use crate::registry::settings::StorageClass;
 
 /// The `[classes]` section: replication or an erasure code for each S3 storage class.
 ///
@@ -51,7 +51,7 @@ impl<'de> Visitor<'de> for Section {
     }
 }
 
-struct Setting(Keeping);
+struct Setting(RedundancyScheme);
 
 impl<'de> Deserialize<'de> for Setting {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -62,19 +62,19 @@ impl<'de> Deserialize<'de> for Setting {
 struct OneSetting;
 
 impl<'de> Visitor<'de> for OneSetting {
-    type Value = Keeping;
+    type Value = RedundancyScheme;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an erasure code such as \"4+2\", or \"copies\"")
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Keeping, E> {
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<RedundancyScheme, E> {
         text.trim()
             .parse()
             .map_err(|error| E::custom(format!("{error}; for replication, specify \"copies\"")))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Keeping, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RedundancyScheme, A::Error> {
         let mut keeping = None;
         while let Some(key) = map.next_key::<String>()? {
             if key != "code" {

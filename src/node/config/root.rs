@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::directory::{BucketName, check_credential};
 use crate::net::ClusterSecret;
+use crate::registry::{BucketName, check_credential};
 use crate::types::decode_text;
 
 use super::values::Secret;
@@ -266,7 +266,7 @@ fn buckets(said: &Said) -> Result<Vec<BucketName>, BeginningError> {
         }
         let name: BucketName = name
             .parse()
-            .map_err(|error: crate::directory::InvalidBucketName| refused(error.to_string()))?;
+            .map_err(|error: crate::registry::InvalidBucketName| refused(error.to_string()))?;
         if !found.contains(&name) {
             found.push(name);
         }

@@ -13,15 +13,15 @@ use http::{Method, StatusCode, Uri};
 use prometheus::{IntCounterVec, IntGauge};
 use serde_json::{Value, json};
 
-use crate::catalog::{KeeperError, OuterKeeper};
+use crate::catalog::{KeyManagementService, KmsError};
 use crate::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
     encode_component,
 };
-use crate::directory::KeyName;
 use crate::env::{NextStep, Step, Worker, metrics};
 use crate::node::config::Vault;
 use crate::node::start::Node;
+use crate::registry::KeyName;
 
 use super::health::{Operation, VaultHealth, outcome_label};
 use super::token::{Lease, VaultToken};
@@ -62,34 +62,32 @@ pub(in crate::node) struct VaultKeeper {
 }
 
 /// Converts a response with a status other than 200 into an error.
-fn classify(path: &str, status: StatusCode, body: &[u8]) -> KeeperError {
+fn classify(path: &str, status: StatusCode, body: &[u8]) -> KmsError {
     let document: Value = serde_json::from_slice(body).unwrap_or_default();
     let Some(errors) = document["errors"].as_array() else {
         // A proxy or another server responded, so the status says nothing about the token or the
         // key.
-        return KeeperError::Unavailable(format!(
-            "the response ({status}) did not come from Vault"
-        ));
+        return KmsError::Unavailable(format!("the response ({status}) did not come from Vault"));
     };
     let words = errors.iter().filter_map(Value::as_str).flat_map(str::split_whitespace);
     let message = words.collect::<Vec<_>>().join(" ");
     match status {
-        StatusCode::SERVICE_UNAVAILABLE if message.contains("sealed") => KeeperError::Sealed,
-        StatusCode::FORBIDDEN if message.contains("invalid token") => KeeperError::TokenRejected,
-        StatusCode::FORBIDDEN => KeeperError::PermissionDenied { path: path.to_owned() },
-        StatusCode::NOT_FOUND if message.is_empty() => KeeperError::NoSuchKey,
-        StatusCode::BAD_REQUEST if message.contains("key not found") => KeeperError::NoSuchKey,
+        StatusCode::SERVICE_UNAVAILABLE if message.contains("sealed") => KmsError::Sealed,
+        StatusCode::FORBIDDEN if message.contains("invalid token") => KmsError::TokenRejected,
+        StatusCode::FORBIDDEN => KmsError::PermissionDenied { path: path.to_owned() },
+        StatusCode::NOT_FOUND if message.is_empty() => KmsError::NoSuchKey,
+        StatusCode::BAD_REQUEST if message.contains("key not found") => KmsError::NoSuchKey,
         StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
-            KeeperError::KeyUnusable(message)
+            KmsError::KeyUnusable(message)
         }
-        status => KeeperError::Unavailable(format!("{status} {message}")),
+        status => KmsError::Unavailable(format!("{status} {message}")),
     }
 }
 
 /// Returns a string field of a transit response.
-fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KeeperError> {
+fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KmsError> {
     let field = response["data"][name].as_str().filter(|field| !field.is_empty());
-    field.ok_or_else(|| KeeperError::Unavailable(format!("the response has no {name}")))
+    field.ok_or_else(|| KmsError::Unavailable(format!("the response has no {name}")))
 }
 
 impl VaultKeeper {
@@ -129,12 +127,7 @@ impl VaultKeeper {
     }
 
     /// Sends one request: a POST if there is a body, otherwise a GET.
-    async fn send(
-        &self,
-        token: &str,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<Value, KeeperError> {
+    async fn send(&self, token: &str, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
         let call = ClientRequest {
             method: if body.is_some() { Method::POST } else { Method::GET },
             target: format!("/v1/{path}"),
@@ -143,20 +136,20 @@ impl VaultKeeper {
         };
         match self.client.ask(&self.endpoint, call).await {
             Ok(HttpResponse { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
-                .map_err(|_| KeeperError::Unavailable("the response is not JSON".to_owned())),
+                .map_err(|_| KmsError::Unavailable("the response is not JSON".to_owned())),
             Ok(answer) => Err(classify(path, answer.status, &answer.body)),
             Err(TransportError::Odd(_)) if token.chars().any(char::is_control) => {
-                Err(KeeperError::TokenRejected)
+                Err(KmsError::TokenRejected)
             }
-            Err(silence) => Err(KeeperError::Unavailable(silence.to_string())),
+            Err(silence) => Err(KmsError::Unavailable(silence.to_string())),
         }
     }
 
     /// Sends a request. If Vault rejects it and the token file has changed, sends it again with the new token.
-    async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, KeeperError> {
+    async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
         let mut token = self.token.current();
         let mut result = self.send(token.reveal(), path, body).await;
-        if let Err(KeeperError::TokenRejected | KeeperError::PermissionDenied { .. }) = result {
+        if let Err(KmsError::TokenRejected | KmsError::PermissionDenied { .. }) = result {
             let reloaded = self.token.reload().await;
             if reloaded != token {
                 token = reloaded;
@@ -169,13 +162,13 @@ impl VaultKeeper {
         // Some servers return the same response for an expired token as for a missing permission.
         // If the token's self-lookup succeeded earlier and is now denied, the token has expired.
         let is_denied =
-            |result: &Result<_, _>| matches!(result, Err(KeeperError::PermissionDenied { .. }));
+            |result: &Result<_, _>| matches!(result, Err(KmsError::PermissionDenied { .. }));
         if is_denied(&result)
             && self.token.was_looked_up(&token)
             && (path == LOOKUP_SELF
                 || is_denied(&self.send(token.reveal(), LOOKUP_SELF, None).await))
         {
-            return Err(KeeperError::TokenRejected);
+            return Err(KmsError::TokenRejected);
         }
         result
     }
@@ -184,7 +177,7 @@ impl VaultKeeper {
         format!("{}/{action}/{}", self.mount, encode_component(name.as_str()))
     }
 
-    async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
+    async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KmsError> {
         // Check that the key exists first. If the token has the `create` capability, an encrypt
         // call would create a key with any name that a client sends.
         self.request(&self.transit_path("keys", name), None).await?;
@@ -193,15 +186,15 @@ impl VaultKeeper {
         data_field(&response, "ciphertext").map(str::to_owned)
     }
 
-    async fn try_decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError> {
+    async fn try_decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KmsError> {
         let body = json!({ "ciphertext": encrypted });
         let response = self.request(&self.transit_path("decrypt", name), Some(&body)).await?;
         let text = STANDARD.decode(data_field(&response, "plaintext")?);
-        text.map_err(|_| KeeperError::Unavailable("the plaintext is not base64".to_owned()))
+        text.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
     }
 
     /// Looks the token up, and renews it if that is due.
-    async fn keep_token_alive(&self) -> Result<Lease, KeeperError> {
+    async fn keep_token_alive(&self) -> Result<Lease, KmsError> {
         self.token.reload().await;
         let mut lease = Lease::of_lookup(&self.request(LOOKUP_SELF, None).await?);
         if lease.is_renewal_due() {
@@ -211,7 +204,7 @@ impl VaultKeeper {
             match self.request(RENEW_SELF, Some(&body)).await {
                 Ok(response) => lease = lease.after_renewal(&response),
                 // The token has reached its maximum lifetime, and stays valid until it expires.
-                Err(KeeperError::KeyUnusable(reason)) => {
+                Err(KmsError::KeyUnusable(reason)) => {
                     tracing::warn!(reason, "Vault did not renew the token");
                 }
                 Err(error) => return Err(error),
@@ -221,7 +214,7 @@ impl VaultKeeper {
         Ok(lease)
     }
 
-    fn record<T>(&self, operation: Operation, result: &Result<T, KeeperError>) {
+    fn record<T>(&self, operation: Operation, result: &Result<T, KmsError>) {
         let error = result.as_ref().err();
         REQUESTS.with_label_values(&[operation.label(), error.map_or("ok", outcome_label)]).inc();
         self.health.record(operation, error);
@@ -242,7 +235,7 @@ impl VaultKeeper {
             };
             // Clear the fault only if the retry succeeded, or if the key of a failed write no
             // longer exists.
-            if result.is_ok() || result == Err(KeeperError::NoSuchKey) && !operation.is_read() {
+            if result.is_ok() || result == Err(KmsError::NoSuchKey) && !operation.is_read() {
                 self.health.record(operation, None);
             }
         }
@@ -260,14 +253,14 @@ impl VaultKeeper {
 }
 
 #[async_trait]
-impl OuterKeeper for VaultKeeper {
-    async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
+impl KeyManagementService for VaultKeeper {
+    async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KmsError> {
         let result = self.try_encrypt(name, text).await;
         self.record(Operation::Encrypt(name.clone()), &result);
         result
     }
 
-    async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError> {
+    async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KmsError> {
         let result = self.try_decrypt(name, encrypted).await;
         self.record(Operation::Decrypt(name.clone(), encrypted.to_owned()), &result);
         result
@@ -278,7 +271,7 @@ impl OuterKeeper for VaultKeeper {
 mod tests {
     use http::StatusCode;
 
-    use super::{KeeperError, classify};
+    use super::{KmsError, classify};
 
     #[test]
     fn a_response_from_a_proxy_is_not_a_verdict_on_the_key() {
@@ -294,8 +287,6 @@ mod tests {
 
         let error = classify("other/keys/k", StatusCode::NOT_FOUND, body);
 
-        assert!(
-            matches!(error, KeeperError::KeyUnusable(message) if message.contains("no handler"))
-        );
+        assert!(matches!(error, KmsError::KeyUnusable(message) if message.contains("no handler")));
     }
 }

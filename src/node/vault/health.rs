@@ -14,12 +14,12 @@ use prometheus::IntGaugeVec;
 use tokio::sync::Notify;
 
 use crate::admin::Finding;
-use crate::catalog::{KeeperError, vault_key_version};
-use crate::directory::KeyName;
+use crate::catalog::{KmsError, vault_key_version};
 use crate::env::{Clock, Monotonic, metrics};
 use crate::membership::{Gossip, Liveness, PeerState};
 use crate::node::admin::health::codes::HealthCode;
 use crate::node::admin::status::name_of;
+use crate::registry::KeyName;
 
 /// The gossip key for the node's worst fault. The value is `LEVEL KIND MESSAGE`, or empty if there
 /// is no fault.
@@ -82,20 +82,20 @@ static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-const fn kind_of(error: &KeeperError) -> Kind {
+const fn kind_of(error: &KmsError) -> Kind {
     match error {
-        KeeperError::Unavailable(_) => UNREACHABLE,
-        KeeperError::Sealed => SEALED,
-        KeeperError::TokenRejected => TOKEN_REJECTED,
-        KeeperError::PermissionDenied { .. } => PERMISSION_DENIED,
-        KeeperError::NoSuchKey | KeeperError::KeyUnusable(_) => KEY_UNUSABLE,
+        KmsError::Unavailable(_) => UNREACHABLE,
+        KmsError::Sealed => SEALED,
+        KmsError::TokenRejected => TOKEN_REJECTED,
+        KmsError::PermissionDenied { .. } => PERMISSION_DENIED,
+        KmsError::NoSuchKey | KmsError::KeyUnusable(_) => KEY_UNUSABLE,
     }
 }
 
 /// Returns the `outcome` label of a failed request.
-pub(super) const fn outcome_label(error: &KeeperError) -> &'static str {
+pub(super) const fn outcome_label(error: &KmsError) -> &'static str {
     match error {
-        KeeperError::NoSuchKey => "no_such_key",
+        KmsError::NoSuchKey => "no_such_key",
         error => kind_of(error).label,
     }
 }
@@ -139,7 +139,7 @@ impl Operation {
 
 struct Fault {
     operation: Operation,
-    error: KeeperError,
+    error: KmsError,
     expires: Monotonic,
     retried: Monotonic,
 }
@@ -147,7 +147,7 @@ struct Fault {
 #[derive(Default)]
 struct State {
     /// The fault that affects every operation.
-    general: Option<KeeperError>,
+    general: Option<KmsError>,
     /// The per-operation faults, keyed by the operation's description.
     faults: BTreeMap<String, Fault>,
     /// Whether this node has read or written an object under a Vault key since it started.
@@ -156,14 +156,13 @@ struct State {
 }
 
 impl State {
-    fn record(&mut self, operation: Operation, error: Option<&KeeperError>, now: Monotonic) {
+    fn record(&mut self, operation: Operation, error: Option<&KmsError>, now: Monotonic) {
         self.faults.retain(|_, fault| now < fault.expires);
         let is_write = matches!(operation, Operation::Encrypt(_));
         self.is_in_use |= operation.is_read() || (is_write && error.is_none());
         let description = operation.description();
-        let general =
-            error.filter(|error| error.is_outage() || **error == KeeperError::TokenRejected);
-        let label = |error: &KeeperError| kind_of(error).label;
+        let general = error.filter(|error| error.is_outage() || **error == KmsError::TokenRejected);
+        let label = |error: &KmsError| kind_of(error).label;
         match (general, &self.general) {
             (Some(new), old) if old.as_ref().map(label) != Some(label(new)) => {
                 log(&description, new)
@@ -175,7 +174,7 @@ impl State {
         match error {
             _ if general.is_some() => {}
             // A write that names a nonexistent key is a client error, not a fault.
-            Some(error) if !(is_write && *error == KeeperError::NoSuchKey) => {
+            Some(error) if !(is_write && *error == KmsError::NoSuchKey) => {
                 self.add_fault(operation, error, now);
             }
             _ if self.faults.remove(&description).is_some() => {
@@ -185,7 +184,7 @@ impl State {
         }
     }
 
-    fn add_fault(&mut self, operation: Operation, error: &KeeperError, now: Monotonic) {
+    fn add_fault(&mut self, operation: Operation, error: &KmsError, now: Monotonic) {
         let (description, is_read) = (operation.description(), operation.is_read());
         let known = self.faults.get(&description);
         // Failed writes must not crowd out failed reads.
@@ -224,7 +223,7 @@ impl State {
     }
 }
 
-fn log(operation: &str, error: &KeeperError) {
+fn log(operation: &str, error: &KmsError) {
     let Kind { code, remedy, .. } = kind_of(error);
     tracing::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
 }
@@ -244,7 +243,7 @@ impl VaultHealth {
     }
 
     /// Records the outcome of an operation.
-    pub(super) fn record(&self, operation: Operation, error: Option<&KeeperError>) {
+    pub(super) fn record(&self, operation: Operation, error: Option<&KmsError>) {
         let mut state = self.state.lock();
         state.record(operation, error, self.clock.monotonic());
         for kind in KINDS {
@@ -306,7 +305,7 @@ pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
 mod tests {
     use std::time::Duration;
 
-    use super::{FAULT_LIFETIME, KeeperError, KeyName, Monotonic, Operation, State};
+    use super::{FAULT_LIFETIME, KeyName, KmsError, Monotonic, Operation, State};
 
     const START: Monotonic = Monotonic(Duration::ZERO);
 
@@ -318,7 +317,7 @@ mod tests {
     fn a_disabled_version_stays_critical_while_other_operations_succeed() {
         let mut state = State::default();
 
-        state.record(read(1), Some(&KeeperError::KeyUnusable("too old".to_owned())), START);
+        state.record(read(1), Some(&KmsError::KeyUnusable("too old".to_owned())), START);
         state.record(read(2), None, START);
         state.record(Operation::Token, None, START);
 
@@ -330,10 +329,10 @@ mod tests {
     #[test]
     fn a_write_that_names_a_forbidden_key_is_a_warning_that_expires() {
         let (mut state, write) = (State::default(), Operation::Encrypt(KeyName::usual()));
-        state.record(write.clone(), Some(&KeeperError::NoSuchKey), START);
+        state.record(write.clone(), Some(&KmsError::NoSuchKey), START);
         assert_eq!(state.fact(), "");
 
-        state.record(write, Some(&KeeperError::PermissionDenied { path: "p".to_owned() }), START);
+        state.record(write, Some(&KmsError::PermissionDenied { path: "p".to_owned() }), START);
 
         assert!(state.fact().starts_with("warn permission_denied"), "{}", state.fact());
         state.record(Operation::Token, None, START + FAULT_LIFETIME);

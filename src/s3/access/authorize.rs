@@ -24,9 +24,9 @@
 use std::sync::Arc;
 
 use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
-use crate::directory::settings::policy::{Opinion, Question, Stage};
-use crate::directory::settings::{Groups, Tags};
-use crate::directory::{BucketRecord, Directory, OwnerId};
+use crate::registry::settings::policy::{EvaluationStage, PolicyDecision, PolicyRequest};
+use crate::registry::settings::{GroupGrants, Tags};
+use crate::registry::{BucketRecord, OwnerId, Registry};
 use crate::replication::Level;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl;
@@ -89,8 +89,8 @@ impl Case {
         }
         let policy = settings.policy.as_ref();
         match self.opinion(action, object) {
-            Opinion::Denied => return false,
-            Opinion::Allowed => {
+            PolicyDecision::Denied => return false,
+            PolicyDecision::Allowed => {
                 let restricted = settings.blocked().restrict_public_buckets
                     && policy.is_some_and(|policy| policy.is_public());
                 // If object ownership was never configured, follow the AWS default, under which the
@@ -103,7 +103,7 @@ impl Case {
                     return true;
                 }
             }
-            Opinion::Silent => {}
+            PolicyDecision::Silent => {}
         }
         let owns = match action.target() {
             ActionTarget::Bucket | ActionTarget::Key | ActionTarget::Object => for_owner,
@@ -113,22 +113,26 @@ impl Case {
             || action.implied_by().is_some_and(|other| self.allows(other, object))
     }
 
-    fn opinion(&self, action: Action, object: Object<'_>) -> Opinion {
-        let Some(policy) = &self.bucket.settings.policy else { return Opinion::Silent };
+    fn opinion(&self, action: Action, object: Object<'_>) -> PolicyDecision {
+        let Some(policy) = &self.bucket.settings.policy else { return PolicyDecision::Silent };
         let key = self.key.as_deref();
         let (seen, stage) = match object {
-            Object::Unread if action.needs_object() => (Seen::Nothing, Stage::Early),
+            Object::Unread if action.needs_object() => (Seen::Nothing, EvaluationStage::Early),
             // The keys are in the request document, which has not been read yet.
             Object::Unread if key.is_none() && action.target() != ActionTarget::Bucket => {
-                (Seen::NoKey, Stage::Early)
+                (Seen::NoKey, EvaluationStage::Early)
             }
-            Object::Unread => (Seen::Irrelevant, Stage::Final),
-            Object::Absent => (Seen::Absence(key.unwrap_or_default()), Stage::Final),
-            Object::Found(settings) => (Seen::Tags(&settings.tags), Stage::Final),
-            Object::Any => (Seen::Nothing, Stage::Final),
+            Object::Unread => (Seen::Irrelevant, EvaluationStage::Final),
+            Object::Absent => (Seen::Absence(key.unwrap_or_default()), EvaluationStage::Final),
+            Object::Found(settings) => (Seen::Tags(&settings.tags), EvaluationStage::Final),
+            Object::Any => (Seen::Nothing, EvaluationStage::Final),
         };
         let upload = self.circumstances.upload.as_ref().filter(|_| action == Action::PutObject);
-        let stage = if matches!(upload, Some(NamedUpload::Unread)) { Stage::Early } else { stage };
+        let stage = if matches!(upload, Some(NamedUpload::Unread)) {
+            EvaluationStage::Early
+        } else {
+            stage
+        };
         let name = self.bucket.name.as_str();
         let resource = match action.target() {
             ActionTarget::Bucket => Some(name.to_owned()),
@@ -145,7 +149,7 @@ impl Case {
             etag: self.etag.as_deref(),
             upload,
         };
-        policy.opinion(&Question {
+        policy.opinion(&PolicyRequest {
             who: self.caller.who(),
             action: action.name(),
             resource: resource.as_deref(),
@@ -186,8 +190,8 @@ impl Case {
             return false;
         }
         let groups = match settings.blocked().ignore_public_acls {
-            true => Groups::Ignored,
-            false => Groups::Heeded,
+            true => GroupGrants::Ignored,
+            false => GroupGrants::Heeded,
         };
         let caller = self.caller.owner();
         match (action.granting_acl(), object) {
@@ -197,7 +201,7 @@ impl Case {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
             (GrantingAcl::OfObject(_), Object::Unread) => {
-                caller.is_some() || groups == Groups::Heeded
+                caller.is_some() || groups == GroupGrants::Heeded
             }
             (GrantingAcl::OfObject(permission), Object::Found(settings)) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
@@ -221,7 +225,7 @@ impl Case {
     fn check_new_list(&self) -> Result<(), S3Error> {
         let mut names = self.circumstances.request.headers.keys();
         let denied = names.any(|name| acl::is_header(name.as_str()))
-            && self.opinion(Action::ShareNewObject, Object::Unread) == Opinion::Denied;
+            && self.opinion(Action::ShareNewObject, Object::Unread) == PolicyDecision::Denied;
         if denied { Err(Code::AccessDenied.into()) } else { Ok(()) }
     }
 }
@@ -304,7 +308,7 @@ impl Permit {
     /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
     /// `AccessDenied` otherwise.
     pub(crate) fn absent(&self) -> S3Error {
-        let denied = self.case.opinion(self.action, Object::Absent) == Opinion::Denied;
+        let denied = self.case.opinion(self.action, Object::Absent) == PolicyDecision::Denied;
         match !denied && self.case.allows(Action::ListBucket, Object::Absent) {
             true => Code::NoSuchKey.into(),
             false => Code::AccessDenied.into(),
@@ -444,7 +448,7 @@ impl Access {
 /// Returns `NoSuchBucket` or `AccessDenied`, or a validation error for the ACL or tags of a new
 /// object.
 pub(crate) fn authorize(
-    directory: &Directory,
+    directory: &Registry,
     caller: &Caller,
     operation: &Operation,
     mut circumstances: Circumstances,
@@ -504,7 +508,7 @@ pub(crate) fn authorize(
 }
 
 /// Authorizes and returns the owner, ACL and tags of the object that the request writes.
-fn new_object(directory: &Directory, case: &Case) -> Result<ObjectSettings, S3Error> {
+fn new_object(directory: &Registry, case: &Case) -> Result<ObjectSettings, S3Error> {
     let headers = &case.circumstances.request.headers;
     let tags = case.circumstances.tags.clone().unwrap_or_default();
     if !tags.is_empty() {
@@ -539,7 +543,7 @@ fn at_level(bucket: Arc<BucketRecord>, asked: Option<Level>) -> Result<Arc<Bucke
 }
 
 fn expected_bucket(
-    directory: &Directory,
+    directory: &Registry,
     name: &str,
     expected: Option<&str>,
 ) -> Result<Arc<BucketRecord>, S3Error> {

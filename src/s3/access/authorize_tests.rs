@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::{Case, Object};
 use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
-use crate::directory::settings::policy::Policy;
-use crate::directory::settings::{
+use crate::env::UnixMillis;
+use crate::registry::settings::policy::Policy;
+use crate::registry::settings::{
     Acl, BucketSettings, CannedAcl, Grantee, Ownership, Permission, PublicAccessBlock, Right,
     Rights, Tags,
 };
-use crate::directory::{BucketRecord, Credential, OwnerId};
-use crate::env::UnixMillis;
+use crate::registry::{BucketRecord, Credential, OwnerId};
 use crate::replication::Level;
 use crate::s3::access::caller::Caller;
 use crate::s3::access::circumstances::Circumstances;

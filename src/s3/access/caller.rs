@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::directory::settings::policy::Who;
-use crate::directory::{Credential, OwnerId};
+use crate::registry::settings::policy::CallerIdentity;
+use crate::registry::{Credential, OwnerId};
 
 /// The owner ID that AWS assigns to objects written by anonymous requests.
 const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
@@ -32,9 +32,9 @@ impl Caller {
     }
 
     /// Returns the caller as a policy principal, or `None` for an anonymous caller.
-    pub(crate) fn who(&self) -> Option<Who<'_>> {
+    pub(crate) fn who(&self) -> Option<CallerIdentity<'_>> {
         match self {
-            Self::Signed(credential) => Some(Who {
+            Self::Signed(credential) => Some(CallerIdentity {
                 owner: &credential.owner.0,
                 name: &credential.name,
                 access_key_id: &credential.access_key_id,

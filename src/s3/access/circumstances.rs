@@ -6,11 +6,11 @@ use std::sync::Arc;
 use http::header;
 
 use crate::catalog::{ObjectLock, VersionId};
-use crate::directory::settings::Tags;
-use crate::directory::settings::lifecycle::DAY;
-use crate::directory::settings::policy::{Fact, Facts};
 use crate::env::UnixMillis;
 use crate::http::Caller as Peer;
+use crate::registry::settings::Tags;
+use crate::registry::settings::lifecycle::DAY;
+use crate::registry::settings::policy::{ConditionContext, ConditionKey};
 use crate::s3::dates;
 use crate::s3::ops::locks;
 use crate::s3::request::Request;
@@ -96,7 +96,7 @@ impl Known<'_> {
     }
 
     /// Returns the values of an Object Lock condition key, or `None` if the lock is not known yet.
-    fn lock_values(&self, fact: &Fact) -> Option<Vec<String>> {
+    fn lock_values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
         let (ObjectLock { retention, hold }, now) = match self.upload {
             None => (self.circumstances.lock?, self.circumstances.now),
             Some(NamedUpload::Unread) => return None,
@@ -106,10 +106,10 @@ impl Known<'_> {
             u128::from(until.0.saturating_sub(now.0)).div_ceil(DAY.as_millis()).to_string()
         };
         let value = match fact {
-            Fact::LockMode => retention.map(|it| locks::mode_name(it.mode).to_owned()),
-            Fact::LockRetainUntil => retention.map(|it| dates::iso(it.until)),
-            Fact::LockRemainingDays => retention.map(|it| days_until(it.until)),
-            Fact::LockLegalHold => hold.map(|hold| locks::hold_name(hold).to_owned()),
+            ConditionKey::LockMode => retention.map(|it| locks::mode_name(it.mode).to_owned()),
+            ConditionKey::LockRetainUntil => retention.map(|it| dates::iso(it.until)),
+            ConditionKey::LockRemainingDays => retention.map(|it| days_until(it.until)),
+            ConditionKey::LockLegalHold => hold.map(|hold| locks::hold_name(hold).to_owned()),
             _ => None,
         };
         Some(value.into_iter().collect())
@@ -151,64 +151,68 @@ fn sent(text: Option<&str>) -> Option<Vec<String>> {
     }
 }
 
-impl Facts for Known<'_> {
-    fn values(&self, fact: &Fact) -> Option<Vec<String>> {
+impl ConditionContext for Known<'_> {
+    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
         let Circumstances { request, peer, now, copy_source, .. } = self.circumstances;
         let one = |text: String| Some(vec![text]);
         let who = self.caller.who();
         match fact {
-            Fact::CurrentTime => one(dates::iso(*now)),
-            Fact::EpochTime => one(dates::seconds(*now).to_string()),
-            Fact::SourceIp => {
+            ConditionKey::CurrentTime => one(dates::iso(*now)),
+            ConditionKey::EpochTime => one(dates::seconds(*now).to_string()),
+            ConditionKey::SourceIp => {
                 let address = peer.and_then(|peer| peer.address);
                 // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
                 let address = address.map(|address| address.ip().to_canonical().to_string());
                 Some(address.into_iter().collect())
             }
-            Fact::SecureTransport => one(peer.is_some_and(|peer| peer.encrypted).to_string()),
-            Fact::UserName => maybe(who.map(|who| who.name)),
-            Fact::UserId => maybe(who.map(|who| who.owner)),
-            Fact::PrincipalArn => {
+            ConditionKey::SecureTransport => {
+                one(peer.is_some_and(|peer| peer.encrypted).to_string())
+            }
+            ConditionKey::UserName => maybe(who.map(|who| who.name)),
+            ConditionKey::UserId => maybe(who.map(|who| who.owner)),
+            ConditionKey::PrincipalArn => {
                 let arn = who.map(|who| format!("arn:aws:iam::{}:user/{}", who.owner, who.name));
                 Some(arn.into_iter().collect())
             }
-            Fact::PrincipalType => one(who.map_or("Anonymous", |_| "User").to_owned()),
-            Fact::IsAwsService => one("false".to_owned()),
-            Fact::ResourceAccount => one(self.bucket_owner.to_owned()),
-            Fact::AuthType => maybe(who.map(|_| auth_type(request))),
-            Fact::SignatureVersion => maybe(who.map(|_| signature_version(request))),
-            Fact::SignatureAge => {
+            ConditionKey::PrincipalType => one(who.map_or("Anonymous", |_| "User").to_owned()),
+            ConditionKey::IsAwsService => one("false".to_owned()),
+            ConditionKey::ResourceAccount => one(self.bucket_owner.to_owned()),
+            ConditionKey::AuthType => maybe(who.map(|_| auth_type(request))),
+            ConditionKey::SignatureVersion => maybe(who.map(|_| signature_version(request))),
+            ConditionKey::SignatureAge => {
                 let age = who.and_then(|_| signature_age(request, *now));
                 Some(age.map(|age| age.to_string()).into_iter().collect())
             }
-            Fact::CopySource => maybe(copy_source.as_deref()),
-            Fact::Version => match self.seen {
+            ConditionKey::CopySource => maybe(copy_source.as_deref()),
+            ConditionKey::Version => match self.seen {
                 Seen::NoKey => None,
                 _ => Some(self.version.map(|id| id.to_string()).into_iter().collect()),
             },
-            Fact::CreatesObject => {
+            ConditionKey::CreatesObject => {
                 let creates = creates_object(request);
                 Some(creates.map(|creates| creates.to_string()).into_iter().collect())
             }
-            Fact::Header(name) => self.header_values(name),
-            Fact::Parameter(name) => match self.seen {
+            ConditionKey::Header(name) => self.header_values(name),
+            ConditionKey::Parameter(name) => match self.seen {
                 // A caller may learn that a key is missing only if it could list that key.
                 Seen::Absence(key) if *name == "prefix" => one(key.to_owned()),
                 _ => sent(request.query.get(name)),
             },
-            Fact::ExistingObjectTag(key) => match self.seen {
+            ConditionKey::ExistingObjectTag(key) => match self.seen {
                 Seen::Nothing => None,
                 Seen::Absence(_) | Seen::Irrelevant | Seen::NoKey => Some(Vec::new()),
                 Seen::Tags(tags) => maybe(tags.get(key)),
             },
-            Fact::RequestObjectTag(key) => self.new_tags().and_then(|tags| maybe(tags.get(key))),
-            Fact::RequestObjectTagKeys => {
+            ConditionKey::RequestObjectTag(key) => {
+                self.new_tags().and_then(|tags| maybe(tags.get(key)))
+            }
+            ConditionKey::RequestObjectTagKeys => {
                 self.new_tags().map(|tags| tags.iter().map(|(key, _)| key.to_owned()).collect())
             }
-            Fact::LockMode
-            | Fact::LockRetainUntil
-            | Fact::LockRemainingDays
-            | Fact::LockLegalHold => self.lock_values(fact),
+            ConditionKey::LockMode
+            | ConditionKey::LockRetainUntil
+            | ConditionKey::LockRemainingDays
+            | ConditionKey::LockLegalHold => self.lock_values(fact),
         }
     }
 }

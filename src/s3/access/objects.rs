@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use crate::catalog::{
-    Catalog, CatalogError, ObjectHead, ObjectLock, ObjectReader, ObjectSettings,
+    Catalog, CatalogError, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
     ObjectSettingsChange, PutReceipt, VersionId, WriteCondition,
 };
-use crate::directory::settings::Tags;
+use crate::registry::settings::Tags;
 use crate::replication::ServiceLevel;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::conditions;
@@ -55,7 +55,7 @@ impl Permit {
         &self,
         catalog: &Catalog,
         key: &Key,
-    ) -> Result<(ObjectHead, ServiceLevel), S3Error> {
+    ) -> Result<(ObjectRecord, ServiceLevel), S3Error> {
         let found = catalog.head_object(self.bucket_to_search(), key, self.version()).await;
         let (head, served) = found.map_err(|error| self.or_absent(error))?;
         self.judge(&head.settings)?;

@@ -1,7 +1,7 @@
 //! The policy action that each operation requires, and the ownership, grants and ACLs that allow
 //! each action.
 
-use crate::directory::settings::{Permission, Right};
+use crate::registry::settings::{Permission, Right};
 use crate::s3::operation::Operation;
 
 /// The kind of resource to which an action applies. It determines which owner may perform the
@@ -272,7 +272,7 @@ pub(crate) fn needed(operation: &Operation) -> Need {
 #[cfg(test)]
 mod tests {
     use super::Action;
-    use crate::directory::settings::policy::Policy;
+    use crate::registry::settings::policy::Policy;
 
     #[test]
     fn a_policy_can_speak_of_every_action() {

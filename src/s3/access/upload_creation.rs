@@ -7,8 +7,8 @@
 //! the caller's address, are evaluated against the current request.
 
 use crate::catalog::{NewObject, ObjectLock, UploadSummary};
-use crate::directory::settings::Tags;
 use crate::env::UnixMillis;
+use crate::registry::settings::Tags;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::features::encryption::{self, CUSTOMER_ALGORITHM, METHOD};

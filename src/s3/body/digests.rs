@@ -4,7 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use crate::catalog::{BodyMd5, Checksum, ChecksumAlgorithm, ChecksumKind, Summing, VerifiedBody};
+use crate::catalog::{
+    BodyMd5, Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind, VerifiedBody,
+};
 use crate::codec::SharedMd5;
 use crate::env::is_bulk;
 
@@ -70,7 +72,7 @@ pub(crate) fn decode_sum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec
 pub(crate) struct Digests {
     md5: SharedMd5,
     /// The requested checksums other than MD5, which is always computed.
-    sums: Vec<(ChecksumAlgorithm, Summing)>,
+    sums: Vec<(ChecksumAlgorithm, ChecksumHasher)>,
     is_md5_asked: bool,
 }
 
@@ -82,7 +84,7 @@ impl Digests {
             if algorithm == ChecksumAlgorithm::Md5 {
                 digests.is_md5_asked = true;
             } else if digests.sums.iter().all(|(other, _)| *other != algorithm) {
-                digests.sums.push((algorithm, Summing::new(algorithm)));
+                digests.sums.push((algorithm, ChecksumHasher::new(algorithm)));
             }
         }
         digests

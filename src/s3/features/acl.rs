@@ -2,8 +2,8 @@
 
 use http::HeaderMap;
 
-use crate::directory::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
-use crate::directory::{BucketRecord, Directory, OwnerId};
+use crate::registry::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
+use crate::registry::{BucketRecord, OwnerId, Registry};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Shape, Xml};
 
@@ -119,7 +119,7 @@ impl Wish {
         &self,
         owner: &OwnerId,
         bucket: &BucketRecord,
-        directory: &Directory,
+        directory: &Registry,
     ) -> Result<Option<Acl>, S3Error> {
         let list = match self {
             Self::Nothing => None,
@@ -144,7 +144,7 @@ impl Wish {
 pub(crate) fn check_grantees(
     grants: &[Grant],
     known: &[&OwnerId],
-    directory: &Directory,
+    directory: &Registry,
 ) -> Result<(), S3Error> {
     for (grantee, _) in grants {
         if let Grantee::User(id) = grantee
@@ -166,7 +166,7 @@ pub(crate) fn of_new_object(
     wish: &Wish,
     bucket: &BucketRecord,
     writer: OwnerId,
-    directory: &Directory,
+    directory: &Registry,
 ) -> Result<(Option<OwnerId>, Option<Acl>), S3Error> {
     let for_bucket_owner = *wish == Wish::Canned(CannedAcl::BucketOwnerFullControl);
     let owner = match bucket.settings.ownership {
@@ -229,7 +229,7 @@ fn grant_of_element(grant: &Element) -> Result<Grant, S3Error> {
 
 /// Renders an `AccessControlPolicy` document. Without an ACL, it shows full control for the owner
 /// only.
-pub(crate) fn document(owner: &OwnerId, list: Option<&Acl>, directory: &Directory) -> Xml {
+pub(crate) fn document(owner: &OwnerId, list: Option<&Acl>, directory: &Registry) -> Xml {
     let mut xml = Xml::document("AccessControlPolicy");
     owner_element(&mut xml, "Owner", owner, directory);
     xml.open("AccessControlList");
@@ -254,7 +254,7 @@ pub(crate) fn owner_element(
     xml: &mut Xml,
     element: &'static str,
     owner: &OwnerId,
-    directory: &Directory,
+    directory: &Registry,
 ) {
     xml.open(element);
     name_owner(xml, owner, directory);
@@ -267,7 +267,7 @@ fn name_group(xml: &mut Xml, uri: &str) {
 
 /// Writes the owner's ID and display name. If the owner no longer has a credential, the ID is also
 /// the display name.
-fn name_owner(xml: &mut Xml, owner: &OwnerId, directory: &Directory) {
+fn name_owner(xml: &mut Xml, owner: &OwnerId, directory: &Registry) {
     let credential = directory.credential_of(owner);
     let name = credential.as_ref().map_or(&owner.0, |credential| &credential.name);
     xml.text("ID", &owner.0).text("DisplayName", name);

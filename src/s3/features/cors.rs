@@ -6,8 +6,8 @@
 
 use http::{Method, StatusCode};
 
-use crate::directory::Directory;
-use crate::directory::settings::{CorsQuestion, CorsRule};
+use crate::registry::Registry;
+use crate::registry::settings::{CorsRequest, CorsRule};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
@@ -43,7 +43,7 @@ impl Visit {
     /// Returns the first rule that allows the request.
     fn rule<'a>(&self, rules: &'a [CorsRule]) -> Option<&'a CorsRule> {
         let headers = self.headers.iter().map(String::as_str).collect();
-        let question = CorsQuestion { origin: &self.origin, method: &self.method, headers };
+        let question = CorsRequest { origin: &self.origin, method: &self.method, headers };
         rules.iter().find(|rule| rule.allows(&question))
     }
 
@@ -95,7 +95,7 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
 /// # Errors
 /// Returns `BadRequest` if the origin or method is missing, `NoSuchBucket`, or `AccessForbidden` if
 /// no rule allows the request.
-pub(crate) fn preflight(directory: &Directory, request: &Request) -> Result<Reply, S3Error> {
+pub(crate) fn preflight(directory: &Registry, request: &Request) -> Result<Reply, S3Error> {
     let insufficient = |message| S3Error::with(Code::BadRequest, message);
     if !request.headers.contains_key("origin") {
         let message = "Insufficient information. Origin request header needed.";

@@ -5,12 +5,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::catalog::{
-    Encryption, EncryptionError, KeeperError, KeptBy, KmsAttributes, NewEncryption,
+    Encryption, EncryptionError, KmsAttributes, KmsError, MasterKeyRef, NewEncryption,
 };
 use crate::cipher::WrappingKey;
 use crate::codec::Md5;
-use crate::directory::KeyName;
-use crate::directory::settings::{DefaultEncryption, DefaultKey};
+use crate::registry::KeyName;
+use crate::registry::settings::{DefaultEncryption, DefaultKey};
 use crate::replication::Outcome;
 use crate::s3::access::authorize::Permit;
 use crate::s3::call::Call;
@@ -239,8 +239,8 @@ fn choose(
 /// Returns the name of the key if the encryption is SSE-KMS.
 fn kms_key(encryption: &Encryption) -> Option<&KeyName> {
     match &encryption.kept_by {
-        KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => Some(name),
-        KeptBy::Cluster { .. } | KeptBy::Client => None,
+        MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => Some(name),
+        MasterKeyRef::Cluster { .. } | MasterKeyRef::Client => None,
     }
 }
 
@@ -262,7 +262,7 @@ fn check_customer_keys_allowed(call: &Call) -> Result<(), S3Error> {
 /// Returns `AccessDenied` in that case.
 pub(crate) fn check_not_blocked(call: &Call, upload: Option<&Encryption>) -> Result<(), S3Error> {
     match upload.map(|upload| &upload.kept_by) {
-        Some(KeptBy::Client) => check_customer_keys_allowed(call),
+        Some(MasterKeyRef::Client) => check_customer_keys_allowed(call),
         _ => Ok(()),
     }
 }
@@ -280,9 +280,9 @@ pub(crate) fn check_repeated(
     let stored = upload.and_then(Encryption::kms_attributes).cloned().unwrap_or_default();
     let stored_key = upload.and_then(kms_key);
     let stored_method = upload.and_then(|upload| match upload.kept_by {
-        KeptBy::Cluster { .. } => Some(OWN_KEY),
-        KeptBy::Named { .. } | KeptBy::Outer { .. } => Some(NAMED_KEY),
-        KeptBy::Client => None,
+        MasterKeyRef::Cluster { .. } => Some(OWN_KEY),
+        MasterKeyRef::Named { .. } | MasterKeyRef::Outer { .. } => Some(NAMED_KEY),
+        MasterKeyRef::Client => None,
     });
     let pairs = |context: Option<&str>| {
         context.and_then(|context| kms::context_pairs(context).ok()).unwrap_or_default()
@@ -330,12 +330,12 @@ pub(crate) async fn open(
 /// Returns the request headers that select this encryption, excluding any customer-provided key.
 pub(crate) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
     match &encryption.kept_by {
-        KeptBy::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
-        KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => {
+        MasterKeyRef::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
+        MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => {
             let id = encryption.kms_attributes().and_then(|kms| kms.key_id.clone());
             vec![(METHOD, NAMED_KEY.to_owned()), (KEY_ID, id.unwrap_or_else(|| name.to_string()))]
         }
-        KeptBy::Client => vec![(CUSTOMER_ALGORITHM, OWN_KEY.to_owned())],
+        MasterKeyRef::Client => vec![(CUSTOMER_ALGORITHM, OWN_KEY.to_owned())],
     }
 }
 
@@ -345,7 +345,7 @@ pub(crate) fn headers(
     request: &Request,
 ) -> Vec<(&'static str, String)> {
     let Some(encryption) = encryption else { return Vec::new() };
-    if encryption.kept_by == KeptBy::Client {
+    if encryption.kept_by == MasterKeyRef::Client {
         let given = [OF_OBJECT.algorithm, OF_OBJECT.md5].into_iter();
         return given.filter_map(|name| Some((name, request.header(name)?.to_owned()))).collect();
     }
@@ -389,14 +389,14 @@ pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<()
 
 /// Maps a KMS error to an S3 code. Only an outage of Vault is a 503, because SDKs retry that
 /// status, and a retry cannot fix a token or a policy.
-const fn vault_code(error: &KeeperError) -> Code {
+const fn vault_code(error: &KmsError) -> Code {
     match error {
-        KeeperError::NoSuchKey => Code::KmsNotFound,
-        KeeperError::Unavailable(_) => Code::KmsUnreachable,
-        KeeperError::Sealed => Code::KmsSealed,
-        KeeperError::TokenRejected => Code::KmsTokenRejected,
-        KeeperError::PermissionDenied { .. } => Code::KmsAccessDenied,
-        KeeperError::KeyUnusable(_) => Code::KmsDisabled,
+        KmsError::NoSuchKey => Code::KmsNotFound,
+        KmsError::Unavailable(_) => Code::KmsUnreachable,
+        KmsError::Sealed => Code::KmsSealed,
+        KmsError::TokenRejected => Code::KmsTokenRejected,
+        KmsError::PermissionDenied { .. } => Code::KmsAccessDenied,
+        KmsError::KeyUnusable(_) => Code::KmsDisabled,
     }
 }
 

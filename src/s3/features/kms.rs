@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::catalog::KmsAttributes;
-use crate::directory::KeyName;
+use crate::registry::KeyName;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::directory::settings::lifecycle::{
+use crate::env::UnixMillis;
+use crate::registry::settings::lifecycle::{
     DAY, Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
     Transition, TransitionTime,
 };
-use crate::directory::settings::{StorageClass, Tags};
-use crate::env::UnixMillis;
+use crate::registry::settings::{StorageClass, Tags};
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Shape, Xml};

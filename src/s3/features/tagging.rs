@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 
-use crate::directory::settings::{InvalidTag, Tags};
+use crate::registry::settings::{InvalidTag, Tags};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
 use crate::s3::xml::{self, Element, Shape, Xml};

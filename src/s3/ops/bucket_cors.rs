@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{CorsRule, SettingsChange};
+use crate::registry::settings::{CorsRule, SettingsChange};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};

@@ -2,9 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{
-    BlockedEncryption, DefaultEncryption, DefaultKey, SettingsChange,
-};
+use crate::registry::settings::{BlockedEncryption, DefaultEncryption, DefaultKey, SettingsChange};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};

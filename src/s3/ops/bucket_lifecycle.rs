@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 
 use http::StatusCode;
 
-use crate::catalog::ObjectHead;
-use crate::directory::BucketRecord;
-use crate::directory::settings::lifecycle::{Aging, DAY, Rank, expiry, upload_expiry};
-use crate::directory::settings::{LifecycleRule, SettingsChange, SmallObjects};
+use crate::catalog::ObjectRecord;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
+use crate::registry::settings::lifecycle::{
+    DAY, LifecycleSubject, VersionPosition, expiry, upload_expiry,
+};
+use crate::registry::settings::{LifecycleRule, SettingsChange, SmallObjectRule};
 use crate::replication::Level;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
@@ -27,10 +29,10 @@ pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 /// waits until a read returns the same value.
 const SMALL_OBJECTS: &str = "x-amz-transition-default-minimum-object-size";
 
-const fn small_name(small: SmallObjects) -> &'static str {
+const fn small_name(small: SmallObjectRule) -> &'static str {
     match small {
-        SmallObjects::AllClasses => "all_storage_classes_128K",
-        SmallObjects::ByClass => "varies_by_storage_class",
+        SmallObjectRule::AllClasses => "all_storage_classes_128K",
+        SmallObjectRule::ByClass => "varies_by_storage_class",
     }
 }
 
@@ -58,12 +60,12 @@ impl GetBucketLifecycleConfiguration {
 
 /// The header parameter of PutBucketLifecycleConfiguration. The rules are in the body.
 #[derive(Debug)]
-pub(crate) struct PutBucketLifecycleConfiguration(SmallObjects);
+pub(crate) struct PutBucketLifecycleConfiguration(SmallObjectRule);
 
 impl PutBucketLifecycleConfiguration {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let Some(text) = request.header(SMALL_OBJECTS) else { return Ok(Self(<_>::default())) };
-        let known = [SmallObjects::AllClasses, SmallObjects::ByClass];
+        let known = [SmallObjectRule::AllClasses, SmallObjectRule::ByClass];
         let named = known.into_iter().find(|small| small_name(*small) == text);
         let message = "Invalid value for the default minimum object size of transitions.";
         named.map(Self).ok_or_else(|| S3Error::argument(SMALL_OBJECTS, text, message))
@@ -108,7 +110,7 @@ impl DeleteBucketLifecycle {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let none = SettingsChange::Lifecycle(Vec::new(), SmallObjects::default());
+        let none = SettingsChange::Lifecycle(Vec::new(), SmallObjectRule::default());
         call.directory().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
@@ -128,13 +130,13 @@ pub(super) const EXPIRATION_HEADER: &str = "x-amz-expiration";
 
 /// Returns the expiry date and rule ID of a current object version as a header value, if a rule
 /// applies.
-pub(super) fn expiration(bucket: &BucketRecord, head: &ObjectHead) -> Option<String> {
+pub(super) fn expiration(bucket: &BucketRecord, head: &ObjectRecord) -> Option<String> {
     let rules: &[LifecycleRule] = &bucket.settings.lifecycle;
-    let aging = Aging {
+    let aging = LifecycleSubject {
         key: head.key.as_str(),
         object: Some((head.size, &head.settings.tags)),
         written: head.modified,
-        rank: Rank::Current,
+        rank: VersionPosition::Current,
     };
     let (end, rule) = expiry(rules, &aging)?;
     let rule = percent::encode_path(rule);

@@ -2,9 +2,9 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::SettingsChange;
-use crate::directory::settings::policy::{Named, POLICY_BYTES_MAX, Policy};
-use crate::directory::{BucketRecord, Directory, OwnerId};
+use crate::registry::settings::SettingsChange;
+use crate::registry::settings::policy::{MAX_POLICY_BYTES, Policy, PrincipalRef};
+use crate::registry::{BucketRecord, OwnerId, Registry};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -43,7 +43,7 @@ impl PutBucketPolicy {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         // Read beyond the policy limit, so that a moderately oversized policy is reported as
         // `MalformedPolicy`.
-        let text = read_document(&mut body.open(), 4 * POLICY_BYTES_MAX).await?;
+        let text = read_document(&mut body.open(), 4 * MAX_POLICY_BYTES).await?;
         let bucket = call.bucket()?;
         let malformed = |reason: String| S3Error::with(Code::MalformedPolicy, reason);
         let text = std::str::from_utf8(&text).map_err(|error| malformed(error.to_string()))?;
@@ -65,7 +65,11 @@ impl PutBucketPolicy {
 
 /// Resolves a policy principal, given as an owner ID or an access key ID, to an owner ID. Returns
 /// `None` if it is unknown.
-fn owner_of(named: Named<'_>, bucket: &BucketRecord, directory: &Directory) -> Option<String> {
+fn owner_of(
+    named: PrincipalRef<'_>,
+    bucket: &BucketRecord,
+    directory: &Registry,
+) -> Option<String> {
     let owner = OwnerId(named.id.to_owned());
     let credential = directory.credential_of(&owner).or_else(|| directory.credential(named.id));
     match named.name {

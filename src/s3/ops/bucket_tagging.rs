@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{SettingsChange, Tags};
+use crate::registry::settings::{SettingsChange, Tags};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};

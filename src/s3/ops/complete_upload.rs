@@ -1,8 +1,8 @@
 //! The CompleteMultipartUpload operation.
 
 use crate::catalog::{
-    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, Completion, ListParts, NamedPart,
-    WholeChecksum, WriteCondition,
+    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest,
+    ExpectedChecksum, ListParts, WriteCondition,
 };
 use crate::s3::body::{UnreadBody, element_name, header_name, read_document};
 use crate::s3::call::Call;
@@ -50,7 +50,7 @@ const SHAPE: Shape = Shape::of(
 pub(crate) struct CompleteMultipartUpload {
     key: Key,
     upload: UploadId,
-    checksum: Option<WholeChecksum>,
+    checksum: Option<ExpectedChecksum>,
     size: Option<u64>,
     condition: WriteCondition,
 }
@@ -80,7 +80,7 @@ impl CompleteMultipartUpload {
         slow::answer(&call, LateFailure::Told, announced, work).await
     }
 
-    async fn complete(self, call: &Call, parts: Vec<NamedPart>) -> Result<Done, S3Error> {
+    async fn complete(self, call: &Call, parts: Vec<CompletedPart>) -> Result<Done, S3Error> {
         let bucket = call.bucket()?;
         let catalog = call.catalog();
         if let Some(size) = self.size {
@@ -88,7 +88,7 @@ impl CompleteMultipartUpload {
         }
         let Self { key, upload, checksum, condition, .. } = self;
         let clients_key = encryption::OF_OBJECT.of(&call.request)?;
-        let asked = Completion { parts, checksum, condition, clients_key };
+        let asked = CompletionRequest { parts, checksum, condition, clients_key };
         let receipt = catalog.uploads().complete(bucket, &key, upload, asked).await?;
         let mut xml = Xml::document("CompleteMultipartUploadResult");
         xml.text("Location", &reply::location(&call.request));
@@ -108,7 +108,7 @@ impl CompleteMultipartUpload {
     async fn check_size(
         &self,
         call: &Call,
-        listed: &[NamedPart],
+        listed: &[CompletedPart],
         size: u64,
     ) -> Result<(), S3Error> {
         let (mut after, mut sum) = (0, 0u64);
@@ -146,7 +146,7 @@ impl CompleteMultipartUpload {
 }
 
 /// Parses the checksum and checksum type that the headers require of the assembled object.
-fn demanded(request: &Request) -> Result<Option<WholeChecksum>, S3Error> {
+fn demanded(request: &Request) -> Result<Option<ExpectedChecksum>, S3Error> {
     let kind = checksum_kind(request)?;
     let mut sum = None;
     for algorithm in ChecksumAlgorithm::ALL {
@@ -159,12 +159,12 @@ fn demanded(request: &Request) -> Result<Option<WholeChecksum>, S3Error> {
             }
         }
     }
-    Ok((sum.is_some() || kind.is_some()).then_some(WholeChecksum { sum, kind }))
+    Ok((sum.is_some() || kind.is_some()).then_some(ExpectedChecksum { sum, kind }))
 }
 
-pub(super) fn parse(document: &[u8]) -> Result<Vec<NamedPart>, S3Error> {
+pub(super) fn parse(document: &[u8]) -> Result<Vec<CompletedPart>, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
-    let parts: Vec<NamedPart> = root.all("Part").map(part).collect::<Result<_, _>>()?;
+    let parts: Vec<CompletedPart> = root.all("Part").map(part).collect::<Result<_, _>>()?;
     if parts.is_empty() || parts.len() > PARTS_MAX {
         return Err(Code::MalformedXml.into());
     }
@@ -174,7 +174,7 @@ pub(super) fn parse(document: &[u8]) -> Result<Vec<NamedPart>, S3Error> {
     Ok(parts)
 }
 
-fn part(part: &Element) -> Result<NamedPart, S3Error> {
+fn part(part: &Element) -> Result<CompletedPart, S3Error> {
     let number = part.child("PartNumber").ok_or(Code::MalformedXml)?.trim();
     let number = number.parse::<i64>().map_err(|_| Code::MalformedXml)?;
     let number = u16::try_from(number).ok().filter(|number| (1..=10_000).contains(number));
@@ -188,7 +188,7 @@ fn part(part: &Element) -> Result<NamedPart, S3Error> {
         Some(Checksum { algorithm, kind: ChecksumKind::FullObject, value })
     };
     let checksums = ChecksumAlgorithm::ALL.into_iter().filter_map(checksum).collect();
-    Ok(NamedPart { number, etag, checksums })
+    Ok(CompletedPart { number, etag, checksums })
 }
 
 #[cfg(test)]

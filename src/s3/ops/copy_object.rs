@@ -1,10 +1,10 @@
 //! The CopyObject operation.
 
 use crate::catalog::{
-    ChecksumAlgorithm, NewObject, ObjectHead, ObjectLock, ObjectReader, ObjectSettings, PutReceipt,
-    WriteCondition,
+    ChecksumAlgorithm, NewObject, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
+    PutReceipt, WriteCondition,
 };
-use crate::directory::settings::StorageClass;
+use crate::registry::settings::StorageClass;
 use crate::replication::ServiceLevel;
 use crate::s3::access::permission::Action;
 use crate::s3::body::{self, BODY_BYTES_MAX, UnreadBody};
@@ -202,7 +202,7 @@ async fn copy(
 
 /// Returns the checksums to compute for the copy: the requested algorithm, or otherwise those of
 /// the source. The values must be recomputed, because the copy does not preserve part boundaries.
-fn compute(head: &ObjectHead, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumAlgorithm> {
+fn compute(head: &ObjectRecord, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumAlgorithm> {
     match asked {
         Some(algorithm) => vec![algorithm],
         None => head.checksums.iter().map(|sum| sum.algorithm).collect(),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::auth;
-use crate::directory::settings::{Acl, BucketSettings, Ownership, Tags};
-use crate::directory::{
-    BucketName, CreateBucket as Wanted, Directory, DirectoryError, ObjectLocking, OwnerId,
+use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
+use crate::registry::{
+    BucketName, CreateBucket as Wanted, ObjectLocking, OwnerId, Registry, RegistryError,
 };
 use crate::replication::Level;
 use crate::s3::body::{UnreadBody, read_document};
@@ -49,7 +49,7 @@ pub(crate) struct CreateBucket {
 impl CreateBucket {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let name = request.bucket()?;
-        let name = name.parse().map_err(|error: crate::directory::InvalidBucketName| {
+        let name = name.parse().map_err(|error: crate::registry::InvalidBucketName| {
             let message = format!("The specified bucket is not valid: {}.", error.reason);
             S3Error::with(Code::InvalidBucketName, message).detail("BucketName", name)
         })?;
@@ -69,7 +69,7 @@ impl CreateBucket {
     }
 
     /// Returns the initial settings of the bucket.
-    fn settings(&self, owner: &OwnerId, directory: &Directory) -> Result<BucketSettings, S3Error> {
+    fn settings(&self, owner: &OwnerId, directory: &Registry) -> Result<BucketSettings, S3Error> {
         let acl = match &self.wish {
             Wish::Nothing => None,
             Wish::Canned(canned) => canned.list(owner, owner),
@@ -109,10 +109,10 @@ impl CreateBucket {
             Ok(_) => {}
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
-            Err(DirectoryError::BucketOwned) if !is_alike(&call, name, settings) => {
+            Err(RegistryError::BucketOwned) if !is_alike(&call, name, settings) => {
                 return Err(Code::BucketAlreadyExists.into());
             }
-            Err(DirectoryError::BucketOwned)
+            Err(RegistryError::BucketOwned)
                 if region == "us-east-1" && same_settings(&call, name, (level, n, locking)) => {}
             Err(error) => return Err(error.into()),
         }

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::catalog::Deletion;
+use crate::catalog::DeletionRequest;
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
@@ -18,15 +18,15 @@ use super::version::{self, VERSION_HEADER};
 #[derive(Debug)]
 pub(crate) struct DeleteObject {
     key: Key,
-    deletion: Deletion,
+    deletion: DeletionRequest,
 }
 
 impl DeleteObject {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        let deletion = Deletion {
+        let deletion = DeletionRequest {
             version: version::asked(request)?,
             condition: conditions::of_delete(&request.headers)?,
-            ..Deletion::default()
+            ..DeletionRequest::default()
         };
         Ok(Self { key: request.key()?, deletion })
     }
@@ -36,7 +36,7 @@ impl DeleteObject {
         let (condition, version) = (&deletion.condition, deletion.version);
         call.access.check_condition(call.catalog(), &key, condition, version).await?;
         let bypass = locks::bypass(&call, key.as_str(), deletion.version);
-        let deletion = Deletion { bypass, ..deletion };
+        let deletion = DeletionRequest { bypass, ..deletion };
         let removal = call.catalog().delete_object(call.bucket()?, &key, deletion).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
         if let Some(version) = removal.version {

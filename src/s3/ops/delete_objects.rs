@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
 
-use crate::catalog::{Deletion, Removal, VersionId, WriteCondition};
+use crate::catalog::{DeletionRequest, DeletionResult, VersionId, WriteCondition};
 use crate::replication::ServiceLevel;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
@@ -57,7 +57,7 @@ pub(super) struct Victim {
 /// The result of deleting one entry.
 struct Deleted {
     victim: Victim,
-    result: Result<Removal, S3Error>,
+    result: Result<DeletionResult, S3Error>,
 }
 
 impl DeleteObjects {
@@ -103,7 +103,7 @@ impl DeleteObjects {
     }
 }
 
-fn tell_deleted(xml: &mut Xml, victim: &Victim, removal: &Removal) {
+fn tell_deleted(xml: &mut Xml, victim: &Victim, removal: &DeletionResult) {
     xml.open("Deleted");
     name(xml, victim);
     if removal.is_marker {
@@ -140,16 +140,16 @@ async fn delete_in_turn(call: &Call, victims: BTreeMap<usize, Victim>) -> BTreeM
     deleted
 }
 
-async fn try_delete(call: &Call, victim: &Victim) -> Result<Removal, S3Error> {
+async fn try_delete(call: &Call, victim: &Victim) -> Result<DeletionResult, S3Error> {
     if let Some(refusal) = &victim.refusal {
         return Err(refusal.clone());
     }
     let key = to_key(&victim.key)?;
-    let deletion = Deletion {
+    let deletion = DeletionRequest {
         version: victim.version,
         condition: victim.condition.clone(),
         bypass: locks::bypass(call, &victim.key, victim.version),
-        ..Deletion::default()
+        ..DeletionRequest::default()
     };
     let bucket = call.access.bucket_for(&victim.key, victim.version, victim.etag.as_deref())?;
     let (condition, version) = (&victim.condition, victim.version);
@@ -182,7 +182,7 @@ fn victim(object: &Element) -> Result<Victim, S3Error> {
 #[cfg(test)]
 mod tests {
     use super::{by_key, parse};
-    use crate::catalog::{Likeness, WriteCondition};
+    use crate::catalog::{ExpectedAttributes, WriteCondition};
 
     #[test]
     fn keys_keep_their_white_space_and_have_conditions_of_their_own() {
@@ -194,7 +194,7 @@ mod tests {
         assert!(quiet);
         assert_eq!(victims[0].key, " a ");
         assert!(victims[0].condition.is_always() && victims[0].refusal.is_none());
-        let seen = Likeness { etag: Some("x".into()), ..Likeness::default() };
+        let seen = ExpectedAttributes { etag: Some("x".into()), ..ExpectedAttributes::default() };
         assert_eq!(victims[1].condition, WriteCondition::Like(seen));
     }
 

@@ -1,6 +1,6 @@
 //! The GetObjectAttributes operation.
 
-use crate::catalog::{Checksum, ObjectHead};
+use crate::catalog::{Checksum, ObjectRecord};
 use crate::s3::access::permission::Action;
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
@@ -85,7 +85,7 @@ impl GetObjectAttributes {
         Ok(reply)
     }
 
-    fn parts(&self, xml: &mut Xml, head: &ObjectHead) {
+    fn parts(&self, xml: &mut Xml, head: &ObjectRecord) {
         let later = head.parts.iter().filter(|part| usize::from(part.number) > self.after);
         let page: Vec<_> = later.clone().take(self.max).collect();
         let last = page.last().map_or(self.after, |part| usize::from(part.number));

@@ -6,7 +6,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 
-use crate::catalog::{Checksum, ObjectHead, ObjectReader};
+use crate::catalog::{Checksum, ObjectReader, ObjectRecord};
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::caller::Caller;
 use crate::s3::access::permission::Action;
@@ -108,7 +108,7 @@ impl GetObject {
     pub(super) fn head_reply(
         &self,
         call: &Call,
-        head: &ObjectHead,
+        head: &ObjectRecord,
     ) -> Result<(Reply, Range<u64>), S3Error> {
         // With overrides, an anonymous link could make a browser render a stored image as an HTML
         // page.
@@ -157,7 +157,7 @@ impl GetObject {
         Ok((reply, start..end))
     }
 
-    fn describe(&self, reply: &mut Reply, head: &ObjectHead, permit: &Permit) {
+    fn describe(&self, reply: &mut Reply, head: &ObjectRecord, permit: &Permit) {
         reply::set(reply, "content-type", "binary/octet-stream");
         for (name, value) in &head.headers {
             reply::set_stored(reply, name, value);
@@ -175,7 +175,7 @@ impl GetObject {
         }
     }
 
-    fn select(&self, request: &Request, head: &ObjectHead) -> Result<Selection, S3Error> {
+    fn select(&self, request: &Request, head: &ObjectRecord) -> Result<Selection, S3Error> {
         if let Some(part) = self.part {
             return select_part(head, part);
         }
@@ -198,14 +198,14 @@ impl GetObject {
     }
 }
 
-fn whole(head: &ObjectHead) -> Selection {
+fn whole(head: &ObjectRecord) -> Selection {
     let checksums = head.checksums.clone();
     Selection { status: StatusCode::OK, range: 0..head.size, checksums, parts: None }
 }
 
 /// Selects one part of a multipart object. Any other object consists of a single part, number 1. As
 /// in AWS, a missing part is a 416 `InvalidPartNumber` error.
-fn select_part(head: &ObjectHead, number: u16) -> Result<Selection, S3Error> {
+fn select_part(head: &ObjectRecord, number: u16) -> Result<Selection, S3Error> {
     let status = |range: &Range<u64>| match range.is_empty() {
         true => StatusCode::OK,
         false => StatusCode::PARTIAL_CONTENT,

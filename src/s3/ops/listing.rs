@@ -7,9 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 
-use crate::catalog::{ListEntry, ListObjects, ListPage, ObjectHead, ObjectSettings};
+use crate::catalog::{ListEntry, ListObjects, ListPage, ObjectRecord, ObjectSettings};
 use crate::codec::Crc32c;
-use crate::directory::BucketRecord;
+use crate::registry::BucketRecord;
 use crate::replication::ServiceLevel;
 use crate::s3::access::permission::Action;
 use crate::s3::body;
@@ -151,7 +151,7 @@ pub(super) fn document(page: &ListPage) -> Xml {
 }
 
 /// Returns the objects of a page.
-pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectHead> {
+pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectRecord> {
     page.entries.iter().filter_map(|entry| match entry {
         ListEntry::Object(head) => Some(head),
         ListEntry::CommonPrefix(_) => None,
@@ -184,7 +184,7 @@ pub(super) fn owner(
 }
 
 /// Writes the fields that follow the key of an object in every listing.
-pub(super) fn describe(xml: &mut Xml, head: &ObjectHead) {
+pub(super) fn describe(xml: &mut Xml, head: &ObjectRecord) {
     xml.text("LastModified", &dates::iso_seconds(head.modified)).etag(&head.etag);
     for sum in &head.checksums {
         xml.text("ChecksumAlgorithm", body::algorithm_name(sum.algorithm));
@@ -197,7 +197,7 @@ pub(super) fn describe(xml: &mut Xml, head: &ObjectHead) {
 
 /// Writes the metadata and tags of an object, which the MinIO client uses for searches. Permission
 /// to list does not imply permission to read, so each is omitted unless the caller may read it.
-pub(super) fn describe_more(xml: &mut Xml, head: &ObjectHead, call: &Call) {
+pub(super) fn describe_more(xml: &mut Xml, head: &ObjectRecord, call: &Call) {
     let Ok(permit) = call.access.to_read(head.key.as_str(), None) else { return };
     if permit.judge(&head.settings).is_ok() {
         xml.open("UserMetadata");

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::{LockRule, RetentionPeriod};
+use crate::registry::{LockRule, RetentionPeriod};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -114,7 +114,7 @@ pub(super) fn parse(document: &[u8]) -> Result<LockRule, S3Error> {
 #[cfg(test)]
 mod tests {
     use super::parse;
-    use crate::directory::{LockRule, RetentionMode, RetentionPeriod};
+    use crate::registry::{LockRule, RetentionMode, RetentionPeriod};
     use crate::s3::error::Code;
 
     fn of(inner: &str) -> Result<LockRule, Code> {

@@ -4,9 +4,9 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::catalog::{Bypass, LegalHold, NewObject, ObjectHead, ObjectLock, VersionId};
-use crate::directory::{BucketRecord, Retention, RetentionMode};
+use crate::catalog::{Bypass, LegalHold, NewObject, ObjectLock, ObjectRecord, VersionId};
 use crate::env::UnixMillis;
+use crate::registry::{BucketRecord, Retention, RetentionMode};
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::permission::Action;
 use crate::s3::call::Call;
@@ -103,7 +103,7 @@ pub(super) fn check_date(retention: Retention, now: UnixMillis) -> Result<(), S3
 
 /// Adds the lock headers of an object to `reply`. Each requires its own permission, which
 /// permission to read the object does not imply.
-pub(super) fn tell(reply: &mut Reply, head: &ObjectHead, permit: &Permit) {
+pub(super) fn tell(reply: &mut Reply, head: &ObjectRecord, permit: &Permit) {
     let may = |action| permit.also(action, &head.settings).is_ok();
     if let Some(retention) = head.lock.retention
         && may(Action::GetObjectRetention)

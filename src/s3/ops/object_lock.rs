@@ -4,7 +4,7 @@
 use http::StatusCode;
 
 use crate::catalog::{LegalHold, ObjectLock, PutReceipt};
-use crate::directory::Retention;
+use crate::registry::Retention;
 use crate::replication::ServiceLevel;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
@@ -173,8 +173,8 @@ pub(super) fn parse_hold(document: &[u8]) -> Result<LegalHold, S3Error> {
 mod tests {
     use super::{dates, parse_hold, parse_retention};
     use crate::catalog::LegalHold;
-    use crate::directory::{Retention, RetentionMode};
     use crate::env::UnixMillis;
+    use crate::registry::{Retention, RetentionMode};
 
     #[test]
     fn a_date_that_was_told_comes_back_as_it_was() {

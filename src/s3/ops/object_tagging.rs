@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::Tags;
+use crate::registry::settings::Tags;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;

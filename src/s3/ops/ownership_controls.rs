@@ -3,8 +3,8 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{Acl, Ownership, SettingsChange};
-use crate::directory::{BucketRecord, OwnerId};
+use crate::registry::settings::{Acl, Ownership, SettingsChange};
+use crate::registry::{BucketRecord, OwnerId};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{PublicAccessBlock, SettingsChange};
+use crate::registry::settings::{PublicAccessBlock, SettingsChange};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};

@@ -1,7 +1,7 @@
 //! Object versions in requests and responses: `versionId`, `x-amz-version-id` and
 //! `x-amz-delete-marker`.
 
-use crate::catalog::{ObjectHead, VersionId};
+use crate::catalog::{ObjectRecord, VersionId};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
@@ -43,7 +43,7 @@ pub(super) fn refuse(request: &Request) -> Result<(), S3Error> {
 }
 
 /// Adds the version ID of an object to `reply`, if it has one.
-pub(super) fn tell(reply: &mut Reply, head: &ObjectHead) {
+pub(super) fn tell(reply: &mut Reply, head: &ObjectRecord) {
     if let Some(version) = head.version {
         reply::set(reply, VERSION_HEADER, &version.to_string());
     }
@@ -51,7 +51,7 @@ pub(super) fn tell(reply: &mut Reply, head: &ObjectHead) {
 
 /// Returns the version ID to report for a write. Returns `None` if the bucket is unversioned or
 /// versioning is suspended.
-pub(super) fn made(head: &ObjectHead) -> Option<String> {
+pub(super) fn made(head: &ObjectRecord) -> Option<String> {
     let id = head.version.filter(|version| *version != VersionId::Null);
     id.map(|version| version.to_string())
 }

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::directory::Versioning;
+use crate::registry::Versioning;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -84,7 +84,7 @@ pub(super) fn parse(document: &[u8]) -> Result<Versioning, S3Error> {
 #[cfg(test)]
 mod tests {
     use super::parse;
-    use crate::directory::Versioning;
+    use crate::registry::Versioning;
 
     #[test]
     fn a_configuration_says_enabled_or_suspended_and_nothing_else() {

@@ -3,7 +3,7 @@
 
 use http::HeaderMap;
 
-use crate::catalog::{Likeness, ObjectHead, WriteCondition};
+use crate::catalog::{ExpectedAttributes, ObjectRecord, WriteCondition};
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 
@@ -40,13 +40,13 @@ const COPY_SOURCE: Names = Names {
 };
 
 /// Evaluates the conditions of a GET or HEAD request.
-pub(crate) fn of_read(headers: &HeaderMap, head: &ObjectHead) -> Verdict {
+pub(crate) fn of_read(headers: &HeaderMap, head: &ObjectRecord) -> Verdict {
     judge(headers, head, &READ)
 }
 
 /// Evaluates the conditions on the source of a copy. A result that would be a 304 for a read is a
 /// failure here.
-pub(crate) fn of_copy_source(headers: &HeaderMap, head: &ObjectHead) -> Verdict {
+pub(crate) fn of_copy_source(headers: &HeaderMap, head: &ObjectRecord) -> Verdict {
     match judge(headers, head, &COPY_SOURCE) {
         Verdict::Holds => Verdict::Holds,
         Verdict::NotModified | Verdict::Failed => Verdict::Failed,
@@ -60,7 +60,7 @@ pub(crate) fn has_copy_source(headers: &HeaderMap) -> bool {
 }
 
 /// Returns whether the `Range` header applies, given `If-Range`.
-pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectHead) -> bool {
+pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectRecord) -> bool {
     let Some(value) = headers.get("if-range").and_then(|value| value.to_str().ok()) else {
         return true;
     };
@@ -71,7 +71,7 @@ pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectHead) -> bool {
     }
 }
 
-fn judge(headers: &HeaderMap, head: &ObjectHead, names: &Names) -> Verdict {
+fn judge(headers: &HeaderMap, head: &ObjectRecord, names: &Names) -> Verdict {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     // An invalid date is ignored (RFC 9110 §13.1.3).
     let date = |name: &str| text(name).and_then(dates::parse_http);
@@ -155,7 +155,7 @@ pub(crate) fn likeness(
         return Ok(WriteCondition::Always);
     }
     let (size, modified) = (size.transpose()?, modified.transpose()?);
-    Ok(WriteCondition::Like(Likeness { etag, size, modified }))
+    Ok(WriteCondition::Like(ExpectedAttributes { etag, size, modified }))
 }
 
 /// Returns whether the outcome of `condition` reveals more about an object than its existence.
@@ -163,7 +163,7 @@ pub(crate) fn tells(condition: &WriteCondition) -> bool {
     let named = |tag: &String| tag != "*";
     match condition {
         WriteCondition::Matches(tags) | WriteCondition::Differs(tags) => tags.iter().any(named),
-        WriteCondition::Like(Likeness { etag, size, modified }) => {
+        WriteCondition::Like(ExpectedAttributes { etag, size, modified }) => {
             etag.as_ref().is_some_and(named) || size.is_some() || modified.is_some()
         }
         WriteCondition::Always | WriteCondition::Absent | WriteCondition::Same(_) => false,
@@ -186,15 +186,15 @@ mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue};
 
     use super::{Verdict, of_copy_source, of_delete, of_read, range_applies, tells};
-    use crate::catalog::{ObjectHead, ObjectLock, ObjectSettings};
+    use crate::catalog::{ObjectLock, ObjectRecord, ObjectSettings};
     use crate::env::UnixMillis;
     use crate::types::Key;
 
     const BEFORE: &str = "Wed, 21 Oct 2015 07:27:59 GMT";
     const SAME: &str = "Wed, 21 Oct 2015 07:28:00 GMT";
 
-    fn head() -> ObjectHead {
-        ObjectHead {
+    fn head() -> ObjectRecord {
+        ObjectRecord {
             key: Key::new("k").unwrap(),
             version: None,
             size: 1,
@@ -205,7 +205,7 @@ mod tests {
             parts: vec![],
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
-            class: crate::directory::settings::StorageClass::Standard,
+            class: crate::registry::settings::StorageClass::Standard,
             encryption: None,
         }
     }

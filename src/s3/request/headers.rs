@@ -3,8 +3,8 @@
 use http::{HeaderMap, HeaderValue};
 
 use crate::catalog::NewObject;
-use crate::directory::COPIES_MAX;
-use crate::directory::settings::StorageClass;
+use crate::registry::MAX_REPLICATION_FACTOR;
+use crate::registry::settings::StorageClass;
 use crate::replication::{Level, ParseLevelError};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -196,14 +196,15 @@ pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
 /// Parses the replication factor in `headers`, if present.
 ///
 /// # Errors
-/// Returns `InvalidArgument` unless the value is between 1 and [`COPIES_MAX`].
+/// Returns `InvalidArgument` unless the value is between 1 and [`MAX_REPLICATION_FACTOR`].
 pub(crate) fn copies(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
     let Some(value) = headers.get(COPIES_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     match text.parse::<u8>() {
-        Ok(n) if (1..=COPIES_MAX).contains(&n) => Ok(Some(n)),
+        Ok(n) if (1..=MAX_REPLICATION_FACTOR).contains(&n) => Ok(Some(n)),
         _ => {
-            let message = format!("{COPIES_HEADER} must be a number from 1 to {COPIES_MAX}");
+            let message =
+                format!("{COPIES_HEADER} must be a number from 1 to {MAX_REPLICATION_FACTOR}");
             Err(S3Error::argument(COPIES_HEADER, text, message))
         }
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, Deletion, KvBase, NewObject, WriteCondition};
-use quorate::directory::BucketRecord;
+use quorate::catalog::{CatalogError, DeletionRequest, KvBase, NewObject, WriteCondition};
 use quorate::env::Entropy;
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::{Level, Outcome};
 use quorate::types::Key;
 
@@ -287,7 +287,7 @@ impl<'a> Hand<'a> {
             let deleted = node.catalog.kv().delete(&bucket, &self.key, level);
             return Some(self.outcome(Box::pin(deleted)).await);
         }
-        let deleted = node.catalog.delete_object(&bucket, &self.key, Deletion::default());
+        let deleted = node.catalog.delete_object(&bucket, &self.key, DeletionRequest::default());
         Some(self.outcome(Box::pin(deleted)).await)
     }
 

@@ -9,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate::catalog::{
-    CatalogError, Deletion, ListParts, NamedPart, NewObject, ObjectHead, WriteCondition,
+    CatalogError, CompletedPart, DeletionRequest, ListParts, NewObject, ObjectRecord,
+    WriteCondition,
 };
-use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::Outcome;
 use quorate::types::{Key, NodeId, UploadId};
 
@@ -205,7 +206,7 @@ impl Client {
         key: &Key,
     ) -> Result<WriteId, CatalogError> {
         let write = self.state.history.lock().begin(key, Content::Gone, self.gateway, self.now());
-        let result = self.node.catalog.delete_object(bucket, key, Deletion::default()).await;
+        let result = self.node.catalog.delete_object(bucket, key, DeletionRequest::default()).await;
         self.ended("delete", write, &result);
         result.map(|_| write)
     }
@@ -284,7 +285,13 @@ impl Client {
     }
 
     /// Checks an object record against the history and returns the write that created it.
-    pub(super) fn saw(&self, key: &Key, head: &ObjectHead, span: Span, kind: &'static str) -> Seen {
+    pub(super) fn saw(
+        &self,
+        key: &Key,
+        head: &ObjectRecord,
+        span: Span,
+        kind: &'static str,
+    ) -> Seen {
         let how =
             format!("{kind} via {} at {:.3} s", self.gateway.short(), self.now().as_secs_f64());
         let header = head.headers.iter().find(|(name, _)| name == WRITE_HEADER);
@@ -328,7 +335,7 @@ impl Client {
                 return self.not_even_begun(write);
             }
             let etag = hex_of(md5_of(write, number));
-            named.push(NamedPart { number, etag, checksums: Vec::new() });
+            named.push(CompletedPart { number, etag, checksums: Vec::new() });
         }
         if self.entropy.below(5) == 0 {
             return self.abort(bucket, key, upload, write, named).await;
@@ -388,7 +395,7 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
         (upload, write): (UploadId, WriteId),
-        named: Vec<NamedPart>,
+        named: Vec<CompletedPart>,
     ) {
         let catalog = &self.node.catalog;
         let mut fate = Fate::Never;
@@ -432,7 +439,7 @@ impl Client {
         key: &Key,
         upload: UploadId,
         write: WriteId,
-        named: Vec<NamedPart>,
+        named: Vec<CompletedPart>,
     ) {
         let catalog = &self.node.catalog;
         let aborted = catalog.uploads().abort(bucket, key, upload).await;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate::catalog::{CatalogError, ListEntry, ListObjects, ListPage};
-use quorate::directory::BucketRecord;
+use quorate::registry::BucketRecord;
 use quorate::types::Key;
 
 use super::client::Client;

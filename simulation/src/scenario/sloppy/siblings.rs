@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, KvRead, KvWritten};
+use quorate::catalog::{CatalogError, KvRead, KvWriteReceipt};
 use quorate::causality::CausalContext;
-use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy};
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::{Level, Outcome};
 use quorate::types::Key;
 
@@ -59,7 +59,7 @@ impl SiblingLedger {
         number
     }
 
-    fn end(&mut self, number: u64, result: &Result<KvWritten, CatalogError>) -> &'static str {
+    fn end(&mut self, number: u64, result: &Result<KvWriteReceipt, CatalogError>) -> &'static str {
         let Some(written) = self.writes.get_mut(&number) else { return "kv unrecorded" };
         match result {
             Ok(_) => {
@@ -175,7 +175,7 @@ impl SiblingWriter {
         let word = self.state.siblings.lock().end(number, &result);
         self.state.count(word);
         match result {
-            Ok(KvWritten { context: Some(context), .. }) if !deletes => {
+            Ok(KvWriteReceipt { context: Some(context), .. }) if !deletes => {
                 self.remembered.insert(key.clone(), (Some(context), BTreeSet::from([number])));
             }
             Err(CatalogError::Internal { reason }) => self.state.violate(format!("I7: {reason}")),

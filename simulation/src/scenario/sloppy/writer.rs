@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::catalog::{CatalogError, Deletion, NewObject, WriteCondition};
+use quorate::catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
 use quorate::env::{Clock, Entropy};
 use quorate::node::Node;
 use quorate::replication::Outcome;
@@ -114,7 +114,7 @@ impl Writer {
             None => self
                 .node
                 .catalog
-                .delete_object(&bucket, key, Deletion::default())
+                .delete_object(&bucket, key, DeletionRequest::default())
                 .await
                 .map(|_| None),
             Some(length) => {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use quorate::catalog::{
-    CatalogError, Deletion, ListEntry, ListObjects, NewObject, ObjectHead, ObjectSettingsChange,
-    WriteCondition,
+    CatalogError, DeletionRequest, ListEntry, ListObjects, NewObject, ObjectRecord,
+    ObjectSettingsChange, WriteCondition,
 };
-use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::Outcome;
 use quorate::types::{Key, NodeId};
 use quorate_jepsen::checker::register::{Action, Content};
@@ -285,7 +285,7 @@ impl Client {
         let result = self
             .node
             .catalog
-            .delete_object(bucket, key, Deletion { condition, ..Deletion::default() })
+            .delete_object(bucket, key, DeletionRequest { condition, ..DeletionRequest::default() })
             .await;
         self.end("delete", call, &result);
         result.map(drop)
@@ -331,7 +331,7 @@ impl Client {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-    ) -> Result<Option<ObjectHead>, CatalogError> {
+    ) -> Result<Option<ObjectRecord>, CatalogError> {
         let call = self.begin("head", key, Meaning::plain(Views::NOTHING));
         let result = self.node.catalog.head_object(bucket, key, None).await;
         if let Ok((head, _)) = &result {
@@ -347,7 +347,7 @@ impl Client {
     }
 
     /// Identifies the write and the body that an object record belongs to.
-    fn saw(&self, key: &Key, head: &ObjectHead) -> Seen {
+    fn saw(&self, key: &Key, head: &ObjectRecord) -> Seen {
         let header = head.headers.iter().find(|(name, _)| name == HEAD_HEADER);
         let number = header.and_then(|(_, value)| value.parse().ok());
         let mut history = self.state.history.lock();

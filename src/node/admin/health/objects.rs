@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join;
 
 use crate::admin::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
-use crate::directory::{BucketRecord, ShardId};
 use crate::node::admin::status::urgency;
 use crate::node::start::Node;
 use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
+use crate::registry::{BucketRecord, ShardId};
 use crate::replication::{Inventory, Level};
 use crate::types::counted;
 

@@ -15,8 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::{Finding, Lacking, WithoutQuorum};
-use crate::directory::settings::KvMode;
 use crate::node::start::{COPIES, Node};
+use crate::registry::settings::KvMode;
 use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
 use crate::topology::UncountedReplicas;
@@ -257,7 +257,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{Ability, Demands, Reach, deciding, reach};
-    use crate::directory::settings::KvMode;
+    use crate::registry::settings::KvMode;
     use crate::replication::Level;
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
     use crate::topology::UncountedReplicas;

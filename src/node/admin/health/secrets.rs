@@ -6,9 +6,9 @@
 use std::net::SocketAddr;
 
 use crate::admin::{AdminError, ErrorKind, Finding};
-use crate::directory::is_named_key;
 use crate::membership::Liveness;
 use crate::node::start::Node;
+use crate::registry::is_named_key;
 use crate::types::counted;
 
 use super::codes::HealthCode;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate::catalog::{
-    CatalogError, Deletion, KvBase, KvRead, ListVersions, NewObject, ObjectHead, VersionEntry,
-    VersionId, WriteCondition,
+    CatalogError, DeletionRequest, KvBase, KvRead, ListVersions, NewObject, ObjectRecord,
+    VersionEntry, VersionId, WriteCondition,
 };
-use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
 use quorate::node::Node;
+use quorate::registry::BucketRecord;
 use quorate::replication::Level;
 use quorate::types::{Key, NodeId};
 use quorate_jepsen::checker::register::{Action, Content};
@@ -216,7 +216,7 @@ impl Client {
         let draw = self.entropy.next_u64();
         let chosen = self.state.versions.lock().begin_deletion(key, draw);
         let Some((number, id)) = chosen else { return Ok(()) };
-        let deletion = Deletion { version: Some(id), ..Deletion::default() };
+        let deletion = DeletionRequest { version: Some(id), ..DeletionRequest::default() };
         let result = self.node.catalog.delete_object(bucket, key, deletion).await;
         let (ending, _) = self.judge("delete", &result);
         self.state.versions.lock().end_deletion(number, ending);
@@ -308,7 +308,7 @@ fn number_of(read: &KvRead) -> Content {
 }
 
 /// Returns the number of the PUT that created a version, or 0 if it is unrecognized.
-fn put_of(head: &ObjectHead) -> u64 {
+fn put_of(head: &ObjectRecord) -> u64 {
     let header = head.headers.iter().find(|(name, _)| name == PUT_HEADER);
     header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)
 }

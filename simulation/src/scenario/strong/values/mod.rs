@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
-use quorate::directory::Versioning;
-use quorate::directory::settings::{BucketSettings, KvMode};
 use quorate::env::Tasks;
+use quorate::registry::Versioning;
+use quorate::registry::settings::{BucketSettings, KvMode};
 use quorate::types::Key;
 
 use super::history::History;

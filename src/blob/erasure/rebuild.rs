@@ -1,0 +1,383 @@
+//! Fragment rebuilding. A replica that lacks its fragment of an extent selects a fragment that no
+//! other replica has, and copies or decodes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+
+use crate::blob::context::BlobContext;
+use crate::blob::error::BlobError;
+use crate::blob::extent::{ErasureCoding, ExtentRecord, LOCAL_SLOT, extent_row};
+use crate::blob::extent_row::{ExtentRow, ExtentState};
+use crate::blob::peer_query::query_fragment;
+use crate::blob::sink::PlacedExtent;
+use crate::blob::wire::FragmentClaim;
+use crate::codec::{decode_format, encode_format};
+use crate::env::probe;
+use crate::membership::Liveness;
+use crate::replication::{ReadDetail, ReplicaSet, ReplicationError};
+use crate::types::{ExtentId, NodeId};
+
+use super::read::{ErasureReader, windows};
+use super::source::FragmentSource;
+use super::stripes::Stripes;
+
+/// Maximum number of attempts to select a fragment if another node concurrently takes the same one.
+const SELECTION_ATTEMPTS_MAX: usize = 3;
+
+/// Number of extents rechecked per pass because some replicas did not report their fragment.
+const RECHECK_BATCH_SIZE: usize = 32;
+const UNCONFIRMED_MAX: usize = 100_000;
+
+/// The known assignment of an extent's fragments to nodes.
+struct FragmentAssignment<'a> {
+    replicas: &'a [NodeId],
+    held: &'a BTreeMap<NodeId, u8>,
+    /// Replicas that did not respond.
+    unresponsive: &'a BTreeSet<NodeId>,
+}
+
+/// Selects a fragment for `me` that no other replica has.
+///
+/// All replicas without a fragment apply the same rule, so they select different ones. The
+/// fragments of former replicas come first, and those that unresponsive replicas probably have come
+/// last.
+fn select_fragment(me: NodeId, assignment: &FragmentAssignment<'_>, stripes: Stripes) -> u8 {
+    let FragmentAssignment { replicas, held, unresponsive } = assignment;
+    let others = replicas.iter().filter(|replica| **replica != me);
+    let taken: BTreeSet<u8> = others.filter_map(|replica| held.get(replica)).copied().collect();
+    let mut free: Vec<u8> = stripes.fragments().filter(|number| !taken.contains(number)).collect();
+    if let Some(own) = held.get(&me).filter(|own| free.contains(own)) {
+        return *own;
+    }
+    let leaving: BTreeSet<u8> = held
+        .iter()
+        .filter(|(node, _)| !replicas.contains(node))
+        .map(|(_, number)| *number)
+        .collect();
+    let positions =
+        (1..).zip(replicas.iter()).filter(|(_, replica)| unresponsive.contains(replica));
+    let presumed: BTreeSet<u8> = positions.map(|(position, _)| position).collect();
+    free.sort_by_key(|it| (!leaving.contains(it), presumed.contains(it), *it));
+    let lacks = |replica: &&NodeId| {
+        **replica == me || !(held.contains_key(replica) || unresponsive.contains(replica))
+    };
+    let rank = replicas.iter().filter(lacks).position(|replica| *replica == me).unwrap_or(0);
+    free.get(rank).or(free.last()).copied().unwrap_or(1)
+}
+
+/// The component that rebuilds this node's fragments and resolves duplicate fragments.
+#[derive(Clone)]
+pub(in crate::blob) struct FragmentRebuilder {
+    context: Arc<BlobContext>,
+    fragments: FragmentSource,
+    /// Extents for which some replicas have not yet reported their fragment.
+    unconfirmed: Arc<Mutex<BTreeSet<ExtentId>>>,
+}
+
+impl FragmentRebuilder {
+    pub(in crate::blob) fn new(context: &Arc<BlobContext>, fragments: &FragmentSource) -> Self {
+        Self {
+            context: Arc::clone(context),
+            fragments: fragments.clone(),
+            unconfirmed: Arc::default(),
+        }
+    }
+
+    /// Returns the replica set in which this node needs a fragment. This is the current set, or the
+    /// target layout's set if only that set includes this node.
+    fn effective_replicas(
+        &self,
+        routing: &[u8],
+        n: usize,
+    ) -> Result<Vec<NodeId>, ReplicationError> {
+        let layout = self.context.coordinator.layout()?;
+        let partition = layout.partition_of(routing);
+        let now = ReplicaSet::of(&layout, partition).owners(n).to_vec();
+        let target =
+            layout.course().goal.as_deref().filter(|_| !now.contains(&self.context.local_node()));
+        let future = target.map(|target| ReplicaSet::of(target, partition).owners(n).to_vec());
+        Ok(future.filter(|future| future.contains(&self.context.local_node())).unwrap_or(now))
+    }
+
+    /// Returns the number of bytes of an extent that this node should store.
+    pub(in crate::blob) fn local_length(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
+        match (&row.coded, self.context.local_fragment_record(extent)) {
+            (None, _) => row.length,
+            (Some(coded), Some((record, _))) => {
+                Stripes::new(coded.code, row.length).fragment_length(record.fragment)
+            }
+            // No fragment is stored, so return a length that verification can never match.
+            (Some(_), None) => u64::MAX,
+        }
+    }
+
+    /// Copies or decodes a fragment of an extent, and seals it locally.
+    pub(in crate::blob) async fn rebuild_fragment(
+        &self,
+        placed: &PlacedExtent,
+        row: &ExtentRow,
+        coded: &ErasureCoding,
+    ) -> Result<(), BlobError> {
+        let extent = placed.extent.id;
+        let Some(_write_guard) = self.context.begin_write(extent) else {
+            let reason = "the extent is already being written on this node".to_owned();
+            return Err(BlobError::Unreadable { extent, reason });
+        };
+        let replicas = self.effective_replicas(&placed.routing, coded.code.fragments())?;
+        for _ in 0..SELECTION_ATTEMPTS_MAX {
+            let reader = ErasureReader::begin(self.fragments.clone(), placed, coded.code)?;
+            let reported = reader.query_fragment_numbers().await;
+            let has = |(node, reported): (&NodeId, &Result<Option<u8>, String>)| {
+                Some((*node, (*reported.as_ref().ok()?)?))
+            };
+            let held: BTreeMap<NodeId, u8> = reported.iter().filter_map(has).collect();
+            // Future replicas are not queried, because they also lack a fragment.
+            let is_unresponsive = |replica: &&NodeId| matches!(reported.get(replica), Some(Err(_)));
+            let unresponsive = replicas.iter().filter(is_unresponsive).copied().collect();
+            let assignment = FragmentAssignment {
+                replicas: &replicas,
+                held: &held,
+                unresponsive: &unresponsive,
+            };
+            let number = select_fragment(self.context.local_node(), &assignment, reader.stripes);
+            let stored = self.store_fragment(&reader, placed, row, number).await;
+            if stored.is_err() {
+                self.context.segments.abandon(extent, LOCAL_SLOT);
+            }
+            stored?;
+            if !self.has_earlier_duplicate(extent, &replicas, number).await {
+                break;
+            }
+            probe::sometimes("a duplicate fragment is replaced");
+        }
+        Ok(())
+    }
+
+    async fn store_fragment(
+        &self,
+        reader: &ErasureReader,
+        placed: &PlacedExtent,
+        row: &ExtentRow,
+        fragment: u8,
+    ) -> Result<(), BlobError> {
+        let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
+        let stopped = |error: crate::store::StoreError| BlobError::Replication(error.into());
+        // Check for free space first, to avoid transferring data that would be rejected.
+        segments.check_headroom(0).map_err(stopped)?;
+        let (stripes, wanted) = (reader.stripes, BTreeSet::from([fragment]));
+        let chunks = stripes.chunks(fragment);
+        for window in windows(stripes.code, 0..chunks) {
+            let first = window.start;
+            let mut found = reader.fetch(window, &wanted).await?;
+            for (number, (crc, chunk)) in (first..).zip(found.remove(&fragment).unwrap_or_default())
+            {
+                segments.append(extent, LOCAL_SLOT, number, crc, chunk).await.map_err(stopped)?;
+            }
+        }
+        let record = ExtentRecord { fragment, ..row.record(&placed.routing) };
+        let record =
+            encode_format(&record).map_err(|error| reader.unreadable(error.to_string()))?;
+        segments.seal(extent, LOCAL_SLOT, chunks, record.into()).await.map_err(stopped)
+    }
+
+    /// Returns whether an earlier replica in `replicas` has the same fragment. The query tells later
+    /// replicas with that fragment to switch. If a replica is unreachable, the extent is rechecked
+    /// later.
+    async fn has_earlier_duplicate(
+        &self,
+        extent: ExtentId,
+        replicas: &[NodeId],
+        fragment: u8,
+    ) -> bool {
+        let claim = Some(FragmentClaim { node: self.context.local_node(), fragment });
+        let (mut is_held, mut all_responded) = (false, true);
+        let mut is_before = true;
+        for replica in replicas {
+            if *replica == self.context.local_node() {
+                is_before = false;
+                continue;
+            }
+            let is_up = self.context.coordinator.peers().liveness(*replica) != Liveness::Down;
+            let reported = match is_up {
+                true => query_fragment(&self.context, *replica, extent, claim).await.ok(),
+                false => None,
+            };
+            all_responded &= reported.is_some();
+            is_held |= is_before && reported == Some(Some(fragment));
+        }
+        let mut unconfirmed = self.unconfirmed.lock();
+        match all_responded || unconfirmed.len() >= UNCONFIRMED_MAX {
+            true => unconfirmed.remove(&extent),
+            false => unconfirmed.insert(extent),
+        };
+        is_held
+    }
+
+    /// Returns whether `node` precedes this node in the extent's replica set.
+    fn is_preceded_by(&self, extent: ExtentId, node: NodeId) -> bool {
+        let fragments = self
+            .context
+            .local_fragment_record(extent)
+            .map_or(0, |(_, coded)| coded.code.fragments());
+        let replicas = self.effective_replicas(extent.as_bytes(), fragments).unwrap_or_default();
+        let position = |node| replicas.iter().position(|replica| *replica == node);
+        position(node)
+            .zip(position(self.context.local_node()))
+            .is_some_and(|(theirs, mine)| theirs < mine)
+    }
+
+    /// Replaces this node's fragment because an earlier replica has the same one. The old fragment
+    /// is retained until the new one is sealed.
+    async fn replace_duplicate(&self, extent: ExtentId) {
+        let routing = Bytes::copy_from_slice(extent.as_bytes());
+        let replaced = async {
+            let row = extent_row(routing.clone(), extent);
+            let partition = row.partition(&*self.context.coordinator.layout()?);
+            let held = self
+                .context
+                .coordinator
+                .replica()
+                .fetch(&row, partition, ReadDetail::Record)
+                .await?;
+            let row = held.record.map(|record| decode_format::<ExtentRow>(&record)).transpose();
+            let row = row.map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+            let live = row.filter(|row| row.state == ExtentState::Live);
+            let Some((row, coded)) = live.and_then(|row| Some((row.clone(), row.coded?))) else {
+                return Ok(());
+            };
+            let placed = PlacedExtent { extent: row.named(extent), routing: routing.clone() };
+            self.rebuild_fragment(&placed, &row, &coded).await
+        };
+        if let Err(error) = replaced.await {
+            // The next scrub detects the duplicate again.
+            tracing::info!(%extent, %error, "failed to replace a duplicate fragment");
+        }
+    }
+
+    /// Checks whether another replica has the same fragment as this node, and resolves the
+    /// duplicate.
+    pub(in crate::blob) async fn check_for_duplicate(&self, extent: ExtentId) {
+        let Some((record, coded)) = self.context.local_fragment_record(extent) else { return };
+        let replicas = self.effective_replicas(extent.as_bytes(), coded.code.fragments());
+        let replicas = replicas.unwrap_or_default();
+        if replicas.contains(&self.context.local_node())
+            && self.has_earlier_duplicate(extent, &replicas, record.fragment).await
+        {
+            self.replace_duplicate(extent).await;
+        }
+    }
+
+    /// Repeats the duplicate check for extents whose replicas did not all respond.
+    pub(in crate::blob) async fn recheck_unconfirmed(&self) {
+        let batch: Vec<ExtentId> =
+            self.unconfirmed.lock().iter().take(RECHECK_BATCH_SIZE).copied().collect();
+        for extent in batch {
+            if self.context.local_fragment_record(extent).is_none() {
+                self.unconfirmed.lock().remove(&extent);
+            }
+            self.check_for_duplicate(extent).await;
+        }
+    }
+
+    /// Returns the number of this node's fragment in response to a peer's query. If `claim`
+    /// precedes this node and has the same fragment, this node switches to another one. A suspect
+    /// fragment is not reported to a rival.
+    pub(in crate::blob) fn report_fragment(
+        &self,
+        extent: ExtentId,
+        claim: Option<FragmentClaim>,
+    ) -> Option<u8> {
+        let (record, _) = self.context.local_fragment_record(extent)?;
+        if claim.is_some() && self.context.hook.is_suspect(extent) {
+            return None;
+        }
+        if claim.is_some_and(|it| {
+            it.fragment == record.fragment && self.is_preceded_by(extent, it.node)
+        }) {
+            let rebuilder = self.clone();
+            let work = async move { rebuilder.replace_duplicate(extent).await };
+            self.context
+                .coordinator
+                .site()
+                .tasks
+                .spawn("fragment held twice", work.boxed())
+                .detach();
+        }
+        Some(record.fragment)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use proptest::prelude::*;
+
+    use super::{FragmentAssignment, select_fragment};
+    use crate::blob::erasure::stripes::Stripes;
+    use crate::types::{Code, NodeId};
+
+    fn node(number: u8) -> NodeId {
+        NodeId::from_bytes([number; 16])
+    }
+
+    #[test]
+    fn joining_replica_takes_the_leaving_replicas_fragment() {
+        let stripes = Stripes::new("4+2".parse().unwrap(), 1 << 20);
+        // The third replica has left, and its fragment number did not match its position.
+        let replicas = [1, 2, 9, 4, 5, 6].map(node);
+        let held = [(1, 3), (2, 2), (3, 1), (4, 4), (5, 5), (6, 6)];
+        let held = held.map(|(replica, fragment)| (node(replica), fragment)).into();
+
+        let assignment =
+            FragmentAssignment { replicas: &replicas, held: &held, unresponsive: &BTreeSet::new() };
+        assert_eq!(select_fragment(node(9), &assignment, stripes), 1);
+    }
+
+    #[test]
+    fn fragment_of_an_unreachable_replica_is_selected_last() {
+        let stripes = Stripes::new("4+2".parse().unwrap(), 1 << 20);
+        // The second replica is down. The third has just replaced node 8, which has fragment 2.
+        let replicas = [1, 2, 9, 4, 5, 6].map(node);
+        let held = [(1, 1), (8, 2), (4, 4), (5, 5), (6, 6)];
+        let held = held.map(|(replica, fragment)| (node(replica), fragment)).into();
+
+        let assignment = FragmentAssignment {
+            replicas: &replicas,
+            held: &held,
+            unresponsive: &BTreeSet::from([node(2)]),
+        };
+
+        assert_eq!(select_fragment(node(9), &assignment, stripes), 2);
+    }
+
+    proptest! {
+        #[test]
+        fn replicas_without_a_fragment_select_different_ones(
+            data in 2_u8..=16,
+            parity in 1_u8..=4,
+            order in any::<u64>(),
+            lacking in any::<u32>(),
+        ) {
+            let code = Code::new(data, parity).unwrap();
+            let stripes = Stripes::new(code, 1 << 20);
+            let count = data + parity;
+            let replicas: Vec<NodeId> = (1..=count).map(node).collect();
+            // Any replica may have any fragment.
+            let mut numbers: Vec<u8> = (1..=count).collect();
+            numbers.sort_by_key(|number| order.rotate_left(u32::from(*number) * 7) ^ u64::from(*number));
+            let has = |(at, _): &(usize, _)| lacking >> at & 1 == 0;
+            let held = replicas.iter().copied().zip(numbers).enumerate().filter(has);
+            let held: BTreeMap<NodeId, u8> = held.map(|(_, it)| it).collect();
+
+            let assignment = FragmentAssignment { replicas: &replicas, held: &held, unresponsive: &BTreeSet::new() };
+            let numbers = replicas.iter().map(|me| select_fragment(*me, &assignment, stripes));
+
+            prop_assert_eq!(numbers.collect::<BTreeSet<u8>>().len(), usize::from(count));
+        }
+    }
+}

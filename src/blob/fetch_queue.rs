@@ -1,0 +1,241 @@
+//! The write hook of the extent table, and the durable queue of extents that this node must fetch.
+//!
+//! # Failure handling
+//! - *A live row arrives without its bytes.* One batch flags the row and queues a fetch, so neither
+//!   change can be lost without the other.
+//! - *The bytes arrive after their row, or while it is being written.* The row is re-evaluated
+//!   after the seal (`Replica::refresh`), which clears the flag and the queued fetch.
+//! - *The extent is deleted while its bytes are still arriving.* The row is also re-evaluated after
+//!   that seal, and the bytes are deleted.
+//! - *A chunk is corrupt.* The extent becomes *suspect*. Its row is flagged as if the bytes were
+//!   missing, until all chunks have been verified or rewritten. In the meantime, its intact chunks
+//!   are served and are never discarded.
+//! - *The node crashes while an extent is suspect.* The queued fetch records that state.
+//! - *A power failure preserves a seal but loses a chunk.* Recovery of the segment log reports
+//!   this, and the extent is suspect from startup.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::codec::{Format, decode_format, encode_format};
+use crate::replication::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
+use crate::ring::Partition;
+use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
+use crate::types::ExtentId;
+
+use super::extent::{LOCAL_SLOT, extent_of};
+use super::extent_row::{ExtentRow, ExtentState};
+use super::stranded::StrandedSet;
+
+/// Maximum number of suspect extents. A later read or scrub detects any further ones again.
+const SUSPECTS_MAX: usize = 100_000;
+
+/// The reason why an extent must be fetched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum FetchReason {
+    /// The extent is not stored locally.
+    #[serde(rename = "m")]
+    Missing,
+    /// Part of the local copy is corrupt.
+    #[serde(rename = "d")]
+    Damaged,
+}
+
+/// A row of [`Family::Fetches`]. It has the same key as the extent's row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FetchRow {
+    #[serde(rename = "r")]
+    pub(super) reason: FetchReason,
+}
+
+impl Format for FetchRow {
+    const NAME: &'static str = "fetch";
+    const NUMBER: u16 = 1;
+}
+
+/// An entry in the fetch queue.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FetchEntry {
+    pub(super) partition: Partition,
+    pub(super) row: RowKey,
+    pub(super) extent: ExtentId,
+}
+
+impl FetchEntry {
+    /// Parses the stored key of an extent row, which consists of the partition, the routing key and
+    /// the extent id.
+    pub(super) fn parse(key: &[u8]) -> Option<Self> {
+        let (partition, rest) = key.split_first_chunk::<4>()?;
+        let (routing, extent) = rest.split_last_chunk::<16>()?;
+        let row = RowKey {
+            table: TableId::Extents,
+            routing: Bytes::copy_from_slice(routing),
+            sort: Bytes::copy_from_slice(extent),
+        };
+        let partition = Partition::from_be_bytes(*partition);
+        Some(Self { partition, row, extent: ExtentId::from_bytes(*extent) })
+    }
+}
+
+/// The write hook that runs on every change to an extent row.
+pub struct ExtentWriteHook {
+    segments: Disks,
+    rows: Rows,
+    suspects: Mutex<BTreeSet<ExtentId>>,
+    queued: Arc<Notify>,
+    pub(super) stranded: StrandedSet,
+}
+
+impl ExtentWriteHook {
+    /// Creates the hook and restores the set of suspect extents from before the restart.
+    ///
+    /// # Errors
+    /// Returns an error if the fetch queue cannot be read.
+    pub fn open(segments: Disks, rows: Rows) -> Result<Arc<Self>, StoreError> {
+        let mut suspects = BTreeSet::new();
+        let everything = KeyRange { start: Vec::new(), end: None };
+        rows.meta().scan(Family::Fetches, &everything, &mut |key, value| {
+            let is_corrupt = decode_format::<FetchRow>(value)
+                .is_ok_and(|fetch| fetch.reason == FetchReason::Damaged);
+            if let Some(entry) = FetchEntry::parse(key).filter(|_| is_corrupt) {
+                suspects.insert(entry.extent);
+            }
+            Visit::Next
+        })?;
+        // Incomplete extents must be suspect before they are registered or reported to a peer as
+        // present.
+        suspects.extend(segments.incomplete()?);
+        let (suspects, queued, stranded) =
+            (Mutex::new(suspects), Arc::default(), StrandedSet::default());
+        Ok(Arc::new(Self { segments, rows, suspects, queued, stranded }))
+    }
+
+    /// Marks an extent as suspect. Returns false if it is already suspect or the set is full. The
+    /// caller must then re-evaluate the extent's row.
+    pub(super) fn mark_suspect(&self, extent: ExtentId) -> bool {
+        let mut suspects = self.suspects.lock();
+        suspects.len() < SUSPECTS_MAX && suspects.insert(extent)
+    }
+
+    /// Clears the suspect mark after all chunks have been verified or rewritten. The caller must
+    /// then re-evaluate the extent's row.
+    pub(super) fn clear_suspect(&self, extent: ExtentId) {
+        self.suspects.lock().remove(&extent);
+    }
+
+    pub(super) fn is_suspect(&self, extent: ExtentId) -> bool {
+        self.suspects.lock().contains(&extent)
+    }
+
+    /// Returns a signal that is notified when a fetch is queued.
+    pub(super) fn queued(&self) -> &Arc<Notify> {
+        &self.queued
+    }
+
+    /// Returns the reason why the extent must be fetched, or `None` if it is believed to be present
+    /// and intact.
+    fn fetch_reason(&self, extent: ExtentId) -> Result<Option<FetchReason>, StoreError> {
+        match self.segments.find(extent, LOCAL_SLOT) {
+            Ok(Some(_)) if self.is_suspect(extent) => Ok(Some(FetchReason::Damaged)),
+            Ok(Some(_)) => Ok(None),
+            Ok(None) => Ok(Some(FetchReason::Missing)),
+            // The extent is not marked as corrupt, because it is still valid if its disk returns
+            // after a restart.
+            Err(StoreError::Damaged { .. }) if self.segments.is_out(extent, LOCAL_SLOT) => {
+                Ok(Some(FetchReason::Missing))
+            }
+            Err(StoreError::Damaged { .. }) => Ok(Some(FetchReason::Damaged)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn delete_local_extent(&self, extent: ExtentId, batch: &mut Batch) {
+        delete_local_extent(&self.segments, extent, batch);
+        self.clear_suspect(extent);
+        self.stranded.remove(extent);
+    }
+
+    /// Removes a fetch from the queue if it is queued. An unconditional delete would leave a
+    /// RocksDB tombstone for every extent, and each scan of the queue would have to skip them.
+    fn dequeue(&self, extent: ExtentId, key: Bytes, batch: &mut Batch) {
+        if !matches!(self.rows.newest(Family::Fetches, &key), Ok(None)) {
+            self.stranded.remove(extent);
+            batch.delete(Family::Fetches, key);
+        }
+    }
+}
+
+impl WriteHook for ExtentWriteHook {
+    fn accompany(
+        &self,
+        change: &Change<'_>,
+        batch: &mut Batch,
+    ) -> Result<DataPresence, ReplicationError> {
+        let Some(extent) = extent_of(change.row) else {
+            let reason = format!("invalid extent id length: {}", change.row.sort.len());
+            return Err(ReplicationError::Damaged(reason));
+        };
+        let row = decode_format::<ExtentRow>(change.after)?;
+        let key = change.row.stored(change.partition);
+        if row.state == ExtentState::Gone {
+            self.delete_local_extent(extent, batch);
+            self.dequeue(extent, key, batch);
+            return Ok(DataPresence::All);
+        }
+        let Some(reason) = self.fetch_reason(extent)? else {
+            self.dequeue(extent, key, batch);
+            return Ok(DataPresence::All);
+        };
+        let fetch = encode_format(&FetchRow { reason })
+            .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+        batch.put(Family::Fetches, key, fetch);
+        self.queued.notify_one();
+        Ok(DataPresence::Missing)
+    }
+
+    fn discard(&self, row: &RowKey, _record: &[u8], batch: &mut Batch) {
+        // If a fetch is still queued, the fetcher removes it when it finds no row.
+        if let Some(extent) = extent_of(row) {
+            self.delete_local_extent(extent, batch);
+        }
+    }
+}
+
+/// Adds the local deletion of an extent's bytes and record to `batch`.
+pub(super) fn delete_local_extent(segments: &Disks, extent: ExtentId, batch: &mut Batch) {
+    segments.forget(extent, LOCAL_SLOT, batch);
+    batch.delete(Family::Extents, record_key(extent));
+}
+
+/// Returns the key of the record with which an extent was sealed.
+pub(super) fn record_key(extent: ExtentId) -> Vec<u8> {
+    [&extent.as_bytes()[..], &[LOCAL_SLOT]].concat()
+}
+
+/// Returns up to `max` queue entries starting at the key `from`, and the key at which the next page
+/// starts.
+pub(super) fn read_queue_page(
+    meta: &dyn MetaStore,
+    from: Vec<u8>,
+    max: usize,
+) -> Result<(Vec<FetchEntry>, Option<Vec<u8>>), StoreError> {
+    let mut entries = Vec::new();
+    let mut next = None;
+    meta.scan(Family::Fetches, &KeyRange { start: from, end: None }, &mut |key, _| {
+        if entries.len() >= max {
+            next = Some(key.to_vec());
+            return Visit::Stop;
+        }
+        match FetchEntry::parse(key) {
+            Some(found) => entries.push(found),
+            None => tracing::error!("skipped an unreadable entry in the fetch queue"),
+        }
+        Visit::Next
+    })?;
+    Ok((entries, next))
+}

@@ -1,0 +1,186 @@
+//! Reference lookup for one key. It collects the extents that the key's object record, uploads,
+//! parts and noncurrent versions reference.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::blob::{ExtentRef, ObjectName};
+use crate::catalog::error::CatalogError;
+use crate::catalog::row_keys::{object_row_of, uploads_of_key};
+use crate::catalog::rows::{
+    BodyLocation, ObjectRow, UploadRow, VersionName, VersionRow, version_row_of,
+};
+use crate::catalog::service::ReplicationParams;
+use crate::catalog::versions::VersionCursor;
+use crate::causality::HybridTime;
+use crate::codec::decode_format;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::registry::bucket_of;
+use crate::replication::{
+    HeldBy, Level, ReadDetail, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
+use crate::types::ExtentId;
+
+use super::handle::GarbageCollector;
+use super::queue::{Referrers, body_of_upload_row, extents_of_body};
+
+/// The number of rows requested per scan.
+const PAGE_ROWS: usize = 1024;
+
+/// The extents referenced by all rows of one key.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct KeyReferences {
+    /// Extents that an object record, a version, a part or an upload references directly.
+    pub(super) direct: BTreeSet<ExtentId>,
+    /// Referenced manifests. The extents that they list are also referenced.
+    pub(super) manifests: Vec<Vec<ExtentRef>>,
+}
+
+impl KeyReferences {
+    /// Adds the extents that a body references.
+    pub(super) fn add(&mut self, place: &BodyLocation) {
+        self.direct.extend(extents_of_body(place).keys());
+        if let BodyLocation::Manifest(list) = place {
+            self.manifests.push(list.clone());
+        }
+    }
+
+    /// Calls [`KeyReferences::add`] if `place` is `Some`.
+    pub(super) fn add_optional(&mut self, place: Option<&BodyLocation>) {
+        if let Some(place) = place {
+            self.add(place);
+        }
+    }
+}
+
+impl GarbageCollector {
+    /// Returns the extents referenced by all rows of a key, or `None` if a quorum does not confirm
+    /// them. Noncurrent versions are read only if `referrers` selects them.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    pub(super) async fn references_of_key(
+        &self,
+        object: &ObjectName,
+        copies: ReplicationParams,
+        referrers: impl Iterator<Item = Referrers> + Send,
+    ) -> Result<Option<KeyReferences>, CatalogError> {
+        let mut references = KeyReferences::default();
+        if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
+            return Ok(Some(references));
+        }
+        // Read the object record after the uploads. A completion moves references from the upload
+        // to the object record and never back, so an extent found in neither place was unreferenced
+        // at some instant.
+        for prefix in uploads_of_key(&object.sort) {
+            self.scan_uploads(object, copies.n, prefix, &mut |_, row| {
+                references.add_optional(body_of_upload_row(&row));
+            })
+            .await?;
+        }
+        let read = self
+            .catalog
+            .read::<ObjectRow>(&object_row_of(object), copies, ReadDetail::Record)
+            .await?;
+        if read.held_by != HeldBy::Quorum {
+            return Ok(None);
+        }
+        let Some(head) = read.row else { return Ok(Some(references)) };
+        references.add_optional(head.object.as_ref().map(|live| &live.body));
+        // Read the versions after the object record, because a version moves from the object record
+        // to its own row and never back.
+        let is_certain = head.version_state.is_none()
+            || self.add_version_references(&mut references, object, copies, referrers).await?;
+        Ok(is_certain.then_some(references))
+    }
+
+    /// Adds the extents referenced by the selected versions. Returns `false` if a quorum does not
+    /// confirm them.
+    async fn add_version_references(
+        &self,
+        references: &mut KeyReferences,
+        object: &ObjectName,
+        copies: ReplicationParams,
+        referrers: impl Iterator<Item = Referrers> + Send,
+    ) -> Result<bool, CatalogError> {
+        let mut since: Option<HybridTime> = None;
+        let mut single = Vec::new();
+        for referrer in referrers {
+            match referrer {
+                Referrers::One(name) => single.push(name),
+                Referrers::Since(time) => since = Some(since.map_or(time, |since| since.min(time))),
+            }
+        }
+        if let Some(since) = since {
+            let strong = ReplicationParams { level: Level::Strong, ..copies };
+            let mut rows = VersionCursor::of_key(object, strong);
+            while let Some((name, row)) =
+                rows.next_of(&self.catalog.coordinator, &object.sort).await?
+            {
+                if name.not_before() < since.0 {
+                    break;
+                }
+                references.add_optional(body_of(&row));
+            }
+            // The version written before versioning was enabled has no timestamp in its name, so it
+            // is always checked.
+            single.push(VersionName::FIRST);
+        }
+        single.sort_unstable();
+        single.dedup();
+        for name in single {
+            let row = version_row_of(object, name);
+            let read = self.catalog.read::<VersionRow>(&row, copies, ReadDetail::Record).await?;
+            if read.held_by != HeldBy::Quorum {
+                return Ok(false);
+            }
+            references.add_optional(read.row.as_ref().and_then(body_of));
+        }
+        Ok(true)
+    }
+
+    /// Calls `visit` for each row of the uploads table whose sort key starts with `prefix`.
+    pub(super) async fn scan_uploads(
+        &self,
+        object: &ObjectName,
+        n: usize,
+        prefix: Bytes,
+        visit: &mut (dyn FnMut(Bytes, UploadRow) + Send),
+    ) -> Result<(), CatalogError> {
+        let mut from = prefix.clone();
+        loop {
+            let query = ScanQuery {
+                table: TableId::Uploads,
+                slices: vec![object.routing.clone()],
+                prefix: prefix.clone(),
+                delimiter: None,
+                from,
+                max: PAGE_ROWS,
+                n,
+                level: Level::Strict,
+                shown: ScanVisibility::Ordinary,
+            };
+            let page = self.catalog.coordinator.scan(&query).await?;
+            for entry in page.entries {
+                if let ScanEntry::Row { sort, record } = entry {
+                    visit(sort, decode_format(&record)?);
+                }
+            }
+            match page.next {
+                Some(next) => from = next,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Returns whether the object's bucket was deleted. Such a bucket accepts no writes, and its
+    /// rows do not count as references.
+    pub(super) fn is_in_deleted_bucket(&self, object: &ObjectName) -> bool {
+        bucket_of(&object.routing).is_some_and(|bucket| self.catalog.directory.is_deleted(bucket))
+    }
+}
+
+fn body_of(row: &VersionRow) -> Option<&BodyLocation> {
+    Some(&row.stored.as_ref()?.object.as_ref()?.body)
+}

@@ -1,0 +1,325 @@
+//! The lifecycle worker. It applies each bucket's lifecycle rules: it expires objects, deletes
+//! noncurrent versions, aborts incomplete uploads, and moves objects to other storage classes
+//! ([`transitions`](super::transitions)).
+//!
+//! The first live replica of each index shard scans that shard. The node responsible for the first
+//! shard also handles the bucket's uploads. Every action uses the same code path as a client
+//! request.
+//!
+//! # Failure cases
+//! - *The object was overwritten after it was listed.* The deletion is conditional on the exact
+//!   write that was listed.
+//! - *A noncurrent version became current, another version became `null`, or a delete marker now
+//!   hides a version.* The deletion checks that the version is the listed one and still has the
+//!   same rank.
+//! - *Two nodes scan one shard because their liveness views differ.* Deletions are idempotent. An
+//!   expired object does not get two delete markers, because the second deletion finds a different
+//!   write.
+//! - *A version is locked.* The version is retained, and the next scan checks it again.
+//! - *This node's clock is ahead.* The worker uses the time checked against its peers
+//!   (`NodeContext::time_of_day`).
+//! - *A shard has no quorum, or an action fails.* The scan continues with the rest, and the next
+//!   scan retries.
+//! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
+//!   at most one deletion.
+//! - *A node crashes during a scan.* The next scan starts from the beginning.
+//! - *The bucket is recreated, or its rules change.* The rules are read again for each page.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::locks::Bypass;
+use crate::catalog::uploads::ListUploads;
+use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
+use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
+use crate::registry::settings::lifecycle::{
+    LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
+};
+use crate::registry::{BucketRecord, shards};
+use crate::replication::{Level, Outcome};
+use crate::types::{BucketId, Key};
+
+use super::handle::GarbageCollector;
+
+pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_lifecycle_actions_total",
+        "Actions taken by lifecycle rules. The label 'what' is object, version or marker for an \
+         expiration, upload for an abort, or moved for a transition.",
+        &["what"],
+    )
+});
+
+/// The number of scans of each bucket per day, and the shortest pause between scans.
+const SCANS_PER_DAY: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The number of versions or uploads listed per page.
+const PAGE_ENTRIES: usize = 1_000;
+
+/// The number of keys whose versions are deleted concurrently.
+const CONCURRENT_KEYS: usize = 16;
+
+/// The number of failures after which the rest of a page is skipped. Each failure may have taken a
+/// full request timeout.
+pub(super) const FAILURES_MAX: usize = 32;
+
+/// The state that assigns a rank to each version of a key. Versions arrive newest first.
+#[derive(Default)]
+struct VersionRanker {
+    key: Option<Key>,
+    /// The time at which the previously listed version was written, and the number of noncurrent
+    /// versions listed so far.
+    successor: Option<(UnixMillis, u32)>,
+    /// The current delete marker, as long as no older version has been listed.
+    marker: Option<ListedVersion>,
+}
+
+impl VersionRanker {
+    /// Adds the next version. Returns the versions whose rank is now known.
+    fn push(&mut self, version: ListedVersion) -> Vec<(ListedVersion, VersionPosition)> {
+        let modified = version.head.modified;
+        if self.key.as_ref() != Some(&version.head.key) {
+            let mut ranked = self.finish();
+            self.key = Some(version.head.key.clone());
+            self.successor = Some((modified, 0));
+            match version.is_marker {
+                true => self.marker = Some(version),
+                false => ranked.push((version, VersionPosition::Current)),
+            }
+            return ranked;
+        }
+        self.marker = None;
+        let (since, newer) = self.successor.unwrap_or((modified, 0));
+        self.successor = Some((modified, newer.saturating_add(1)));
+        vec![(version, VersionPosition::Noncurrent { since, newer })]
+    }
+
+    /// Finishes the current key. Returns its delete marker if the key has no other version.
+    fn finish(&mut self) -> Vec<(ListedVersion, VersionPosition)> {
+        let marker = self.marker.take();
+        marker.map(|marker| (marker, VersionPosition::LoneMarker)).into_iter().collect()
+    }
+}
+
+/// Returns the properties of a version that lifecycle rules evaluate.
+pub(super) fn aging((version, rank): &(ListedVersion, VersionPosition)) -> LifecycleSubject<'_> {
+    let head = &version.head;
+    let object = (!version.is_marker).then_some((head.size, &head.settings.tags));
+    LifecycleSubject { key: head.key.as_str(), object, written: head.modified, rank: *rank }
+}
+
+/// Returns whether a version has expired and may be deleted. Object lock does not protect the
+/// current version from expiring, because expiration only adds a delete marker.
+fn is_due_to_expire(
+    bucket: &BucketRecord,
+    listed: &(ListedVersion, VersionPosition),
+    (now, day): (UnixMillis, Duration),
+) -> bool {
+    let (version, rank) = listed;
+    is_expired(&bucket.settings.lifecycle, &aging(listed), now, day)
+        && (*rank == VersionPosition::Current
+            || version.head.lock.check_deletion(Bypass::Nothing, now).is_ok())
+}
+
+/// Logs the failures that the next scan will retry.
+pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
+    if let Some(error) = failures.first() {
+        let (bucket, failures) = (&bucket.name, failures.len());
+        tracing::warn!(%bucket, failures, %error, "lifecycle actions failed and will be retried in the next scan");
+    }
+}
+
+impl GarbageCollector {
+    /// Returns the worker that applies lifecycle rules. `day` is the length of a day in those
+    /// rules.
+    pub(in crate::catalog) fn lifecycle_worker(&self, day: Duration) -> Worker {
+        let step: Step<(Self, Duration)> = |(gc, day)| {
+            async move {
+                gc.scan_all_buckets(*day).await;
+                Some(NextStep::after((*day / SCANS_PER_DAY).max(PAUSE_MIN)))
+            }
+            .boxed()
+        };
+        // Run the first scan early, so that a node that restarts frequently still scans.
+        let first = (day / SCANS_PER_DAY / SCANS_PER_DAY).max(PAUSE_MIN);
+        Worker::new("lifecycle", NextStep::after(first), (self.clone(), day), step)
+    }
+
+    async fn scan_all_buckets(&self, day: Duration) {
+        for bucket in self.catalog.directory.buckets() {
+            if let Err(error) = self.scan_bucket(bucket.id, day).await {
+                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
+            }
+        }
+    }
+
+    /// Scans the index shards of a bucket for which this node is responsible.
+    async fn scan_bucket(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
+        let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
+        for (number, shard) in shards(&bucket).into_iter().enumerate() {
+            if self.catalog.first_live_replica(&bucket, &shard)?
+                != Some(self.catalog.coordinator.site().node)
+            {
+                continue;
+            }
+            let expired = self.expire_versions(&bucket, shard, day).await;
+            let aborted = if number == 0 {
+                self.abort_incomplete_uploads(bucket.id, day).await
+            } else {
+                Ok(())
+            };
+            for error in [expired, aborted].into_iter().filter_map(Result::err) {
+                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the current bucket record if the bucket is strong and has an enabled rule.
+    fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
+        let bucket = self.catalog.directory.bucket_by_id(bucket)?;
+        let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
+        (bucket.level == Level::Strong && has_rules).then_some(bucket)
+    }
+
+    async fn expire_versions(
+        &self,
+        bucket: &BucketRecord,
+        shard: Bytes,
+        day: Duration,
+    ) -> Result<(), CatalogError> {
+        let prefix = common_prefix(&bucket.settings.lifecycle).to_owned().into();
+        let mut request = ListVersions { prefix, max: PAGE_ENTRIES, ..ListVersions::default() };
+        let mut ranker = VersionRanker::default();
+        loop {
+            let Some(bucket) = self.bucket_with_rules(bucket.id) else { return Ok(()) };
+            let now = self.catalog.coordinator.site().time_of_day();
+            let page =
+                self.catalog.list_versions_in(&bucket, vec![shard.clone()], &request).await?;
+            let mut ranked = Vec::new();
+            for entry in page.entries {
+                if let VersionEntry::Version(version) = entry {
+                    ranked.extend(ranker.push(*version));
+                }
+            }
+            if page.next.is_none() {
+                ranked.extend(ranker.finish());
+            }
+            let is_over = |version: &_| is_due_to_expire(&bucket, version, (now, day));
+            let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_over);
+            self.expire_all(&bucket, &due).await;
+            self.transition_all(&bucket, &retained, (now, day)).await;
+            let Some((key, version)) = page.next else { return Ok(()) };
+            (request.after_key, request.after_version) = (key, version);
+            let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
+            self.catalog.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
+        }
+    }
+
+    /// Deletes the given versions, processing several keys concurrently.
+    async fn expire_all(
+        &self,
+        bucket: &BucketRecord,
+        versions: &[(ListedVersion, VersionPosition)],
+    ) {
+        let mut keys = versions.chunk_by(|(one, _), (next, _)| one.head.key == next.head.key);
+        let mut in_flight = FuturesUnordered::new();
+        let mut failures = Vec::new();
+        loop {
+            while in_flight.len() < CONCURRENT_KEYS
+                && failures.len() < FAILURES_MAX
+                && let Some(versions) = keys.next()
+            {
+                in_flight.push(Box::pin(self.expire_each(bucket, versions)));
+            }
+            let Some(expired) = in_flight.next().await else { break };
+            failures.extend(expired.err());
+        }
+        log_failures(bucket, &failures);
+    }
+
+    /// Deletes versions of one key in order, and stops at the first failure.
+    async fn expire_each(
+        &self,
+        bucket: &BucketRecord,
+        versions: &[(ListedVersion, VersionPosition)],
+    ) -> Result<(), CatalogError> {
+        for (version, rank) in versions {
+            self.expire(bucket, version, *rank).await?;
+        }
+        Ok(())
+    }
+
+    async fn expire(
+        &self,
+        bucket: &BucketRecord,
+        version: &ListedVersion,
+        rank: VersionPosition,
+    ) -> Result<(), CatalogError> {
+        let Some(deletion) = version.expiry(rank) else { return Ok(()) };
+        let label = match rank {
+            VersionPosition::Current => "object",
+            VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. }
+                if version.is_marker =>
+            {
+                "marker"
+            }
+            VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. } => "version",
+        };
+        match self.catalog.delete_object(bucket, &version.head.key, deletion).await {
+            Ok(_) => {
+                LIFECYCLE_ACTIONS.with_label_values(&[label]).inc();
+                probe::sometimes("a lifecycle rule expires a version");
+                Ok(())
+            }
+            // The version was overwritten, deleted or locked.
+            Err(CatalogError::ConditionFailed | CatalogError::NoSuchKey | CatalogError::Locked) => {
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn abort_incomplete_uploads(
+        &self,
+        bucket: BucketId,
+        day: Duration,
+    ) -> Result<(), CatalogError> {
+        let mut request = ListUploads { max: PAGE_ENTRIES, ..ListUploads::default() };
+        loop {
+            let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
+            let now = self.catalog.coordinator.site().time_of_day();
+            let rules = &bucket.settings.lifecycle;
+            if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
+                return Ok(());
+            }
+            let page = self.catalog.uploads().list(&bucket, &request).await?;
+            let mut failures = Vec::new();
+            for upload in page.uploads {
+                let begun = (upload.key.as_str(), upload.initiated);
+                if failures.len() >= FAILURES_MAX || !is_upload_expired(rules, begun, now, day) {
+                    continue;
+                }
+                match self.catalog.uploads().abort(&bucket, &upload.key, upload.upload).await {
+                    Ok(_) => LIFECYCLE_ACTIONS.with_label_values(&["upload"]).inc(),
+                    Err(CatalogError::NoSuchUpload) => {}
+                    // The outcome may remain unknown permanently, so do not warn about it in every
+                    // scan.
+                    Err(error @ CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => {
+                        tracing::debug!(upload = %upload.upload, %error, "abort of an expired upload ended with an unknown outcome");
+                    }
+                    Err(error) => failures.push(error),
+                }
+            }
+            log_failures(&bucket, &failures);
+            let Some(next) = page.next else { return Ok(()) };
+            (request.after_key, request.after_upload) = next;
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Garbage collection and lifecycle rules. Background workers free unreferenced extents, delete
+//! closed uploads, and expire or transition objects.
+
+mod cleanup;
+mod collector;
+mod handle;
+mod key_references;
+mod lifecycle;
+mod orphans;
+mod queue;
+mod stranded;
+mod transitions;
+
+pub use collector::GcSettings;
+pub use handle::GarbageCollector;
+
+pub(super) use queue::queue_garbage;
+
+#[cfg(test)]
+pub(super) use queue::{
+    ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, extents_of_object, extents_of_upload,
+    extents_of_version,
+};

@@ -1,0 +1,446 @@
+//! The orphan scanner. An orphan is an extent that was never referenced, because its writer crashed
+//! or its PUT was rejected after the body was stored.
+//!
+//! Every write carries its start time, taken before its first byte is stored, and replicas reject a
+//! write that started before the partition's fence. Once the purge watermark of an object's
+//! partition has passed an extent's start time, a quorum read therefore sees every record that can
+//! ever reference the extent. An extent that is unreferenced at that point is queued for the
+//! collector. Each extent is checked only once, when the watermark passes it, because dropping a
+//! reference later also queues the extent.
+//!
+//! # Failure cases
+//! - *A PUT takes longer than the watermark lags.* Its object record is rejected, and the error
+//!   reports the cause.
+//! - *The last reference was just dropped.* A request may still read the extent or reference it
+//!   again, so the collector waits for the read grace period.
+//! - *Nearly all extents are referenced.* The local replica of the object record confirms most of
+//!   them without a remote query. This is safe because a write that drops the local reference
+//!   queues the extent in the same batch.
+//! - *The object's replicas are unreachable.* The extent is checked again in the next pass.
+//! - *The object and the extent have different replicas.* The scanner requests the watermark from
+//!   the object's replicas.
+//! - *A bucket is deleted while it has uploads.* Its extents are checked immediately, because they
+//!   are no longer referenced.
+//! - *This node crashes during a pass.* The progress of each partition is stored only after a
+//!   complete pass.
+//! - *An extent's row was purged before this node registered its data.* The same rule applies, and
+//!   only the local replica of the extent is deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use serde::{Deserialize, Serialize};
+
+use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
+use crate::catalog::error::CatalogError;
+use crate::catalog::messages::{CatalogReply, CatalogRequest};
+use crate::catalog::objects::load_manifest;
+use crate::catalog::row_keys::object_row_of;
+use crate::catalog::rows::ObjectRow;
+use crate::catalog::service::ReplicationParams;
+use crate::catalog::versions::minus_clock_skew;
+use crate::causality::HybridTime;
+use crate::codec::{Format, decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{NextStep, Step, Worker, metrics, probe};
+use crate::registry::{bucket_of, call_peer};
+use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
+use crate::ring::Partition;
+use crate::store::{Batch, Family, KeyRange, Visit};
+use crate::types::ExtentId;
+
+use super::collector::Candidate;
+use super::handle::GarbageCollector;
+use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, extents_of_object};
+
+static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+    metrics::counter(
+        "quorate_orphan_extents_total",
+        "Orphaned extents found: extents that were still unreferenced when the purge watermark \
+         passed them.",
+    )
+});
+
+/// The key in [`Family::Local`] that stores the scan progress of each partition.
+const PROGRESS_KEY: &[u8] = b"orphans_seen";
+
+/// The number of extents read per page.
+const PAGE_EXTENTS: usize = 256;
+
+/// The bounds of the base interval between passes.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(600);
+
+/// The limit on scanning. Each pass reads all extent rows, and this takes at most
+/// `1 / PARTS_READING` of the time.
+const SCAN_TIME_DIVISOR: u32 = 10;
+
+/// The pause after each key that required remote reads.
+const KEY_PAUSE: Duration = Duration::from_millis(5);
+
+/// The watermark up to which the extents of each partition's objects have been checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ScanProgress {
+    #[serde(rename = "p")]
+    partitions: Vec<(u32, HybridTime)>,
+}
+
+impl Format for ScanProgress {
+    const NAME: &'static str = "orphans' progress";
+    const NUMBER: u16 = 1;
+}
+
+/// The state of one pass over this node's extents.
+#[derive(Default)]
+struct OrphanPass {
+    /// The watermark that earlier passes reached in each partition.
+    progress: BTreeMap<Partition, HybridTime>,
+    /// The watermarks fetched in this pass.
+    watermarks: BTreeMap<Partition, HybridTime>,
+    /// Partitions in which a check failed.
+    failed_partitions: BTreeSet<Partition>,
+    /// The time spent reading extent rows.
+    read_time: Duration,
+}
+
+/// An extent that is due for a reference check.
+pub(super) struct OrphanCandidate {
+    pub(super) candidate: Candidate,
+    pub(super) n: usize,
+    /// The start time of the request that wrote the extent.
+    pub(super) started_at: HybridTime,
+}
+
+impl GarbageCollector {
+    /// Returns the worker that scans for orphans. The interval is `grace`, clamped to between 5
+    /// seconds and 10 minutes.
+    pub(in crate::catalog) fn orphan_worker(&self, grace: Duration) -> Worker {
+        let min_interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let step: Step<(Self, Duration, Duration)> = |(gc, min_interval, read_time)| {
+            async move {
+                let result = gc.scan_for_orphans().await.map(|time| *read_time = time);
+                if let Err(error) = &result {
+                    tracing::debug!(%error, "orphan scan failed");
+                }
+                let pause = (*min_interval).max(*read_time * (SCAN_TIME_DIVISOR - 1));
+                Some(NextStep::after(pause).telling(&result))
+            }
+            .boxed()
+        };
+        let state = (self.clone(), min_interval, Duration::ZERO);
+        Worker::new("orphans", NextStep::after(min_interval), state, step)
+            .counting("extents", || ORPHANS.get())
+    }
+
+    /// Runs one pass. Returns the time spent reading rows.
+    async fn scan_for_orphans(&self) -> Result<Duration, CatalogError> {
+        let mut pass = OrphanPass { progress: self.progress()?, ..OrphanPass::default() };
+        let mut from = Some(Vec::new());
+        while let Some(start) = from {
+            let (rows, next) = self.page_of_extents(start).await?;
+            let suspects = self.suspects(rows, &mut pass).await?;
+            for (object, suspects) in suspects {
+                let suspects = self.unreferenced_locally(&object, suspects).await;
+                if suspects.is_empty() {
+                    continue;
+                }
+                if let Err(error) = self.queue_orphans(&object, suspects).await {
+                    tracing::debug!(%error, "reference check of a possible orphan failed and will be retried");
+                    pass.failed_partitions.insert(self.partition_of(&object)?);
+                }
+                self.throttle(KEY_PAUSE).await;
+            }
+            self.throttle(Duration::ZERO).await;
+            from = next;
+        }
+        self.delete_outlived_extents(&mut pass).await?;
+        let read_time = pass.read_time;
+        self.store_progress(pass).await.map(|()| read_time)
+    }
+
+    /// Sleeps for `pause`, plus an additional delay while the node is busy with client requests.
+    pub(super) async fn throttle(&self, pause: Duration) {
+        let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
+        self.catalog.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
+    }
+
+    fn progress(&self) -> Result<BTreeMap<Partition, HybridTime>, CatalogError> {
+        let stored = self.catalog.coordinator.replica().rows().get(Family::Local, PROGRESS_KEY);
+        let Some(stored) = stored.map_err(ReplicationError::from)? else {
+            return Ok(BTreeMap::new());
+        };
+        // If the progress record is corrupt, all partitions are scanned again.
+        let progress = decode_format::<ScanProgress>(&stored).unwrap_or_default();
+        Ok(progress.partitions.into_iter().map(|(number, time)| (number.into(), time)).collect())
+    }
+
+    async fn store_progress(&self, pass: OrphanPass) -> Result<(), CatalogError> {
+        let mut progress = pass.progress;
+        progress.extend(pass.watermarks);
+        progress.retain(|partition, _| !pass.failed_partitions.contains(partition));
+        let partitions =
+            progress.into_iter().map(|(number, time)| (number.as_u32(), time)).collect();
+        let stored = encode_format(&ScanProgress { partitions })?;
+        let mut batch = Batch::new();
+        batch.put(Family::Local, PROGRESS_KEY, stored);
+        let rows = self.catalog.coordinator.replica().rows();
+        Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
+    }
+
+    /// Returns the keys of the next page of local extent rows.
+    async fn page_of_extents(
+        &self,
+        start: Vec<u8>,
+    ) -> Result<(Vec<RowKey>, Option<Vec<u8>>), CatalogError> {
+        let rows = self.catalog.coordinator.replica().rows();
+        let page = rows.scan_with(move |meta| {
+            let mut keys = Vec::new();
+            let mut next = None;
+            meta.scan(Family::ExtentRows, &KeyRange { start, end: None }, &mut |key, _| {
+                if keys.len() >= PAGE_EXTENTS {
+                    next = Some(key.to_vec());
+                    return Visit::Stop;
+                }
+                if let Some((routing, sort)) =
+                    key.get(4..).and_then(|throttle| throttle.split_last_chunk::<16>())
+                {
+                    keys.push(RowKey {
+                        table: TableId::Extents,
+                        routing: Bytes::copy_from_slice(routing),
+                        sort: Bytes::copy_from_slice(sort),
+                    });
+                }
+                Visit::Next
+            })?;
+            Ok((keys, next))
+        });
+        Ok(page.await.map_err(ReplicationError::from)?)
+    }
+
+    /// Returns the extents among `rows` that the watermark has passed since the previous check.
+    async fn suspects(
+        &self,
+        rows: Vec<RowKey>,
+        pass: &mut OrphanPass,
+    ) -> Result<BTreeMap<ObjectName, Vec<OrphanCandidate>>, CatalogError> {
+        let layout = self.catalog.coordinator.layout()?;
+        let mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>> = BTreeMap::new();
+        let clock = &self.catalog.coordinator.site().clock;
+        for key in rows {
+            let partition = key.partition(&layout);
+            let started_at = clock.monotonic();
+            let stored = self
+                .catalog
+                .coordinator
+                .replica()
+                .fetch(&key, partition, ReadDetail::Record)
+                .await?;
+            pass.read_time += clock.monotonic().since(started_at);
+            let Some(record) = stored.record else { continue };
+            let row = decode_format::<ExtentRow>(&record)?;
+            let extent = extent_of(&key).map(|id| row.named(id));
+            let (ExtentState::Live, Some(object), Some(extent)) = (row.state, row.object, extent)
+            else {
+                continue;
+            };
+            let n = usize::from(row.n).max(1);
+            // A deleted bucket accepts no writes, and its rows are not deleted individually.
+            let is_bucket_deleted = self.is_in_deleted_bucket(&object);
+            if !is_bucket_deleted && !self.watermark_has_passed(&object, n, row.begun, pass).await?
+            {
+                continue;
+            }
+            let attached = key.routing == object.routing;
+            let role = if attached { ExtentRole::Attached } else { ExtentRole::Standalone };
+            let suspect =
+                OrphanCandidate { candidate: Candidate { extent, role }, n, started_at: row.begun };
+            suspects.entry(object).or_default().push(suspect);
+        }
+        Ok(suspects)
+    }
+
+    /// Returns whether the watermark of the object's partition has passed `started_at` since the
+    /// previous check.
+    async fn watermark_has_passed(
+        &self,
+        object: &ObjectName,
+        n: usize,
+        started_at: HybridTime,
+        pass: &mut OrphanPass,
+    ) -> Result<bool, CatalogError> {
+        let partition = self.partition_of(object)?;
+        let before = pass.progress.get(&partition).copied().unwrap_or_default();
+        if started_at <= before {
+            return Ok(false);
+        }
+        let watermark = match pass.watermarks.get(&partition) {
+            Some(watermark) => *watermark,
+            None => {
+                let watermark = self.purge_watermark_of(partition, n).await?.max(before);
+                pass.watermarks.insert(partition, watermark);
+                watermark
+            }
+        };
+        Ok(started_at <= watermark || is_planted(Mutation::OrphansEarly))
+    }
+
+    /// Returns the purge watermark of a partition. Queries the partition's replicas if this node is
+    /// not one of them.
+    async fn purge_watermark_of(
+        &self,
+        partition: Partition,
+        n: usize,
+    ) -> Result<HybridTime, CatalogError> {
+        let layout = self.catalog.coordinator.layout()?;
+        let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
+        if plan.is_owner(self.catalog.coordinator.site().node) {
+            return Ok(self.catalog.local_purge_watermark(partition));
+        }
+        let request = CatalogRequest::PurgeFloor { partition: partition.as_u32() };
+        let me = self.catalog.coordinator.site().node;
+        for replica in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
+            // The watermark of any replica is sufficient, so try the next replica on failure.
+            if let Ok(CatalogReply::PurgeFloor { floor: watermark }) =
+                call_peer(&self.catalog.coordinator, replica, &request).await
+            {
+                return Ok(watermark);
+            }
+        }
+        Ok(HybridTime::default())
+    }
+
+    /// Returns the extents that the local replica of the object record does not reference.
+    async fn unreferenced_locally(
+        &self,
+        object: &ObjectName,
+        mut suspects: Vec<OrphanCandidate>,
+    ) -> Vec<OrphanCandidate> {
+        // The object records of a deleted bucket do not count as references.
+        if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
+            return suspects;
+        }
+        let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
+        let stored = self.catalog.coordinator.own_copy(&object_row_of(object), n).await;
+        let head = stored.and_then(|stored| decode_format::<ObjectRow>(&stored.record?).ok());
+        let referenced_extents = head.as_ref().map(extents_of_object).unwrap_or_default();
+        suspects.retain(|suspect| !referenced_extents.contains_key(&suspect.candidate.extent.id));
+        suspects
+    }
+
+    /// Queues the unreferenced extents for collection. They get a full grace period, because a
+    /// reference may have just been dropped.
+    async fn queue_orphans(
+        &self,
+        object: &ObjectName,
+        suspects: Vec<OrphanCandidate>,
+    ) -> Result<(), CatalogError> {
+        let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
+        let referenced_extents = self.referenced_extents(object, n, &suspects).await?;
+        let (partition, since) =
+            (self.partition_of(object)?, self.catalog.coordinator.site().date());
+        let referrers = |started_at| Some(self.referrers(object, started_at));
+        let rows = self.catalog.coordinator.replica().rows();
+        let mut batch = Batch::new();
+        for OrphanCandidate { candidate, n, started_at } in suspects {
+            let (ExtentRef { id, length, code }, role) = (candidate.extent, candidate.role);
+            let key = GcEntryKey { partition, object: object.clone(), id: *id.as_bytes() }.key();
+            // Keep the timestamp of an existing entry, because some extents are visited in every
+            // pass.
+            if referenced_extents.contains(&id)
+                || rows.fetch(Family::Unrefs, &key).await.map_err(ReplicationError::from)?.is_some()
+            {
+                continue;
+            }
+            let row = GcEntry {
+                kind: GcEntryKind::Extent { length, role, code },
+                n: u8::try_from(n).unwrap_or(u8::MAX),
+                since,
+                referrers: referrers(started_at),
+            };
+            batch.put(Family::Unrefs, key, encode_format(&row)?);
+            ORPHANS.inc();
+            probe::sometimes("an orphan is found");
+        }
+        Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
+    }
+
+    /// Returns the versions that may reference an extent whose write started at `started_at`.
+    ///
+    /// Older versions cannot reference it, allowing for clock skew: a part is timestamped by its
+    /// gateway, but the version by the node that completes the upload. If the bucket uses erasure
+    /// codes, any version may reference it, because lifecycle transitions rewrite the data of old
+    /// versions.
+    fn referrers(&self, object: &ObjectName, started_at: HybridTime) -> Referrers {
+        let bucket =
+            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
+        let may_be_rewritten = bucket.is_none_or(|bucket| !bucket.settings.codes.is_empty());
+        Referrers::Since(if may_be_rewritten {
+            HybridTime::default()
+        } else {
+            minus_clock_skew(started_at)
+        })
+    }
+
+    /// Returns the extents referenced by all rows of a key. Manifests are read only while one of
+    /// the `suspects` has no known reference.
+    pub(super) async fn referenced_extents(
+        &self,
+        object: &ObjectName,
+        n: usize,
+        suspects: &[OrphanCandidate],
+    ) -> Result<BTreeSet<ExtentId>, CatalogError> {
+        let no_quorum = || {
+            let reason = "the object record is not yet stored on a quorum of replicas".to_owned();
+            CatalogError::Internal { reason }
+        };
+        let referrers: Vec<_> =
+            suspects.iter().map(|suspect| self.referrers(object, suspect.started_at)).collect();
+        let copies = ReplicationParams { n, level: Level::Strict };
+        let references = self
+            .references_of_key(object, copies, referrers.into_iter())
+            .await?
+            .ok_or_else(no_quorum)?;
+        let mut referenced_extents = references.direct;
+        for manifest in &references.manifests {
+            if suspects
+                .iter()
+                .all(|suspect| referenced_extents.contains(&suspect.candidate.extent.id))
+            {
+                break;
+            }
+            let extents = load_manifest(&self.catalog.blobs, manifest, n).await?;
+            referenced_extents.extend(extents.iter().map(|extent| extent.id));
+        }
+        Ok(referenced_extents)
+    }
+
+    /// Deletes local extent data whose row was purged, if the extent is unreferenced.
+    async fn delete_outlived_extents(&self, pass: &mut OrphanPass) -> Result<(), CatalogError> {
+        for (extent, record) in self.catalog.blobs.registrar().purged_extents() {
+            let Some(origin) = record.origin else { continue };
+            let n = usize::from(record.n).max(1);
+            let object = origin.object;
+            // The extent may be older than the recorded progress, because its row was missing
+            // during earlier passes.
+            pass.progress.remove(&self.partition_of(&object)?);
+            if !self.watermark_has_passed(&object, n, record.begun, pass).await? {
+                continue;
+            }
+            let code = record.coded.as_ref().map(|coded| coded.code);
+            let extent_ref = ExtentRef { id: extent, length: record.length, code };
+            let candidate = Candidate { extent: extent_ref, role: ExtentRole::Standalone };
+            let suspects = [OrphanCandidate { candidate, n, started_at: record.begun }];
+            if self
+                .referenced_extents(&object, n, &suspects)
+                .await
+                .is_ok_and(|referenced_extents| !referenced_extents.contains(&extent))
+            {
+                self.catalog.blobs.registrar().delete_purged(extent).await?;
+                ORPHANS.inc();
+            }
+        }
+        Ok(())
+    }
+}

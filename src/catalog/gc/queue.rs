@@ -1,0 +1,353 @@
+//! The garbage collection queue. When a write drops a reference to an extent, the same batch queues
+//! that extent. The collector later checks whether another row of the same key references the
+//! extent, and frees it otherwise.
+//!
+//! An extent can be referenced by its object record, by a noncurrent version, by a part that has
+//! not been deleted, or by an upload that is being completed. An extent belongs to one key and was
+//! committed by one write, so normally only one version references it. There are three
+//! complications:
+//!
+//! - The version's name may differ from the name in an object record. A write that loses a race is
+//!   retried with a higher name, and a replica that accepted the first attempt is not notified.
+//! - Several versions may reference the extents of a part. An upload that is completed twice with
+//!   different parts, before the first completion is acknowledged, produces two objects.
+//! - A version may reference extents that are newer than itself, if it was moved to another storage
+//!   class.
+
+use std::collections::BTreeMap;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+use crate::blob::{ExtentRef, ObjectName};
+use crate::catalog::row_keys::parse_upload_or_part_key;
+use crate::catalog::rows::{
+    BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow,
+    VersionState, parse_version_key,
+};
+use crate::catalog::versions::earliest_version_time;
+use crate::causality::HybridTime;
+use crate::codec::{Format, decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
+use crate::replication::{Change, ReplicationError, TableId};
+use crate::ring::Partition;
+use crate::store::{Batch, Family};
+use crate::types::{Code, ExtentId, UploadId};
+
+/// The role of an extent in the body that references it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::catalog) enum ExtentRole {
+    /// A piece of the body, placed by its own ID.
+    #[serde(rename = "o")]
+    Standalone,
+    /// The entire body, stored on the replicas of the object record.
+    #[serde(rename = "a")]
+    Attached,
+    /// A piece of the manifest, which lists the body's extents.
+    #[serde(rename = "m")]
+    Manifest,
+}
+
+/// The properties of a referenced extent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::catalog) struct ReferencedExtent {
+    pub(in crate::catalog) length: u64,
+    pub(in crate::catalog) code: Option<Code>,
+    pub(in crate::catalog) role: ExtentRole,
+}
+
+/// Referenced extents by ID.
+pub(in crate::catalog) type ReferencedExtents = BTreeMap<ExtentId, ReferencedExtent>;
+
+/// The object versions that may reference an extent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::catalog) enum Referrers {
+    /// Only this version.
+    #[serde(rename = "v")]
+    One(VersionName),
+    /// Only versions written at or after this time.
+    #[serde(rename = "s")]
+    Since(HybridTime),
+}
+
+/// The kind of a queue entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::catalog) enum GcEntryKind {
+    /// A row dropped its reference to an extent.
+    #[serde(rename = "x")]
+    Extent {
+        #[serde(rename = "l")]
+        length: u64,
+        #[serde(rename = "h")]
+        role: ExtentRole,
+        /// The erasure code, if any. An erasure-coded extent has a different replica set than the
+        /// row that referenced it.
+        #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
+        code: Option<Code>,
+    },
+    /// An upload was completed or aborted, so its parts must be deleted.
+    #[serde(rename = "u")]
+    Parts,
+    /// A completion was started. The collector finishes it if it is still unfinished when the entry
+    /// is due.
+    #[serde(rename = "c")]
+    Completing,
+    /// The parts of a closed upload were deleted, so the upload's own row is next.
+    #[serde(rename = "g")]
+    Upload,
+    /// A `null` version was replaced, and its row still exists.
+    #[serde(rename = "n")]
+    Version,
+}
+
+/// A queue entry, stored in [`Family::Unrefs`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::catalog) struct GcEntry {
+    /// The kind of the entry.
+    #[serde(rename = "w")]
+    pub(in crate::catalog) kind: GcEntryKind,
+    /// The replication factor of the row that held the reference.
+    #[serde(rename = "n")]
+    pub(in crate::catalog) n: u8,
+    /// The time at which the entry was queued.
+    #[serde(rename = "s")]
+    pub(in crate::catalog) since: HybridTime,
+    /// The versions that may reference the extent. `None` means any version.
+    #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) referrers: Option<Referrers>,
+}
+
+impl Format for GcEntry {
+    const NAME: &'static str = "unref";
+    const NUMBER: u16 = 1;
+}
+
+/// The key of an [`GcEntry`]. The entries of one object are adjacent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::catalog) struct GcEntryKey {
+    pub(in crate::catalog) partition: Partition,
+    pub(in crate::catalog) object: ObjectName,
+    /// The ID of the extent, upload or version.
+    pub(in crate::catalog) id: [u8; 16],
+}
+
+impl GcEntryKey {
+    /// Encodes the key: the partition, the length-prefixed routing key, the length-prefixed object
+    /// key, and the ID.
+    pub(in crate::catalog) fn key(&self) -> Bytes {
+        let ObjectName { routing, sort } = &self.object;
+        let mut key = BytesMut::with_capacity(24 + routing.len() + sort.len());
+        key.put_u32(self.partition.as_u32());
+        key.put_u16(u16::try_from(routing.len()).unwrap_or(u16::MAX));
+        key.put_slice(routing);
+        key.put_u16(u16::try_from(sort.len()).unwrap_or(u16::MAX));
+        key.put_slice(sort);
+        key.put_slice(&self.id);
+        key.freeze()
+    }
+
+    pub(in crate::catalog) fn parse(key: &[u8]) -> Option<Self> {
+        let (partition, rest) = key.split_first_chunk::<4>()?;
+        let (length, rest) = rest.split_first_chunk::<2>()?;
+        let (routing, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        let (length, rest) = rest.split_first_chunk::<2>()?;
+        let (sort, id) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        let object = ObjectName {
+            routing: Bytes::copy_from_slice(routing),
+            sort: Bytes::copy_from_slice(sort),
+        };
+        let partition = Partition::from_be_bytes(*partition);
+        Some(Self { partition, object, id: id.try_into().ok()? })
+    }
+}
+
+/// Returns the extents that a body references.
+pub(super) fn extents_of_body(place: &BodyLocation) -> ReferencedExtents {
+    let named = |extents: &[ExtentRef], role| {
+        let named = |extent: &ExtentRef| {
+            let ExtentRef { id, length, code } = *extent;
+            (id, ReferencedExtent { length, code, role })
+        };
+        extents.iter().map(named).collect()
+    };
+    match place {
+        BodyLocation::Inline { .. } => ReferencedExtents::new(),
+        BodyLocation::Attached(extent) => named(&[*extent], ExtentRole::Attached),
+        BodyLocation::Extents(extents) => named(extents, ExtentRole::Standalone),
+        BodyLocation::Manifest(list) => named(list, ExtentRole::Manifest),
+    }
+}
+
+/// Returns the extents that an object record references.
+pub(in crate::catalog) fn extents_of_object(row: &ObjectRow) -> ReferencedExtents {
+    row.object.as_ref().map(|object| extents_of_body(&object.body)).unwrap_or_default()
+}
+
+/// Returns the body that a row of the uploads table references.
+pub(super) fn body_of_upload_row(row: &UploadRow) -> Option<&BodyLocation> {
+    match &row.kind {
+        UploadKind::Part { body, .. } => Some(body),
+        UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => Some(&head.body),
+        // After completion, the object record holds the references.
+        UploadKind::Upload { .. } | UploadKind::Tombstone => None,
+    }
+}
+
+/// Returns the extents that a version row references.
+pub(in crate::catalog) fn extents_of_version(row: &VersionRow) -> ReferencedExtents {
+    let object = row.stored.as_ref().and_then(|kept| kept.object.as_ref());
+    object.map(|object| extents_of_body(&object.body)).unwrap_or_default()
+}
+
+/// Returns the extents that a row of the uploads table references.
+pub(in crate::catalog) fn extents_of_upload(row: &UploadRow) -> ReferencedExtents {
+    body_of_upload_row(row).map(extents_of_body).unwrap_or_default()
+}
+
+/// Returns the extents that the previous or the incoming record references, but the merged record
+/// does not.
+pub(in crate::catalog) fn dropped_references(
+    before: ReferencedExtents,
+    incoming: ReferencedExtents,
+    after: &ReferencedExtents,
+) -> ReferencedExtents {
+    let mut dropped_references = before;
+    dropped_references.extend(incoming);
+    dropped_references.retain(|id, _| !after.contains_key(id));
+    dropped_references
+}
+
+fn decode_change<T: Format>(
+    change: &Change<'_>,
+    extents_of: impl Fn(&T) -> ReferencedExtents,
+) -> Result<(Option<T>, T, ReferencedExtents), ReplicationError> {
+    // If the previous record is corrupt on this node, the other replicas queue its extents.
+    let before = change.before.and_then(|before| decode_format::<T>(before).ok());
+    let after = decode_format::<T>(change.after)?;
+    let incoming = if change.incoming == change.after {
+        ReferencedExtents::new()
+    } else {
+        extents_of(&decode_format::<T>(change.incoming)?)
+    };
+    let previous = before.as_ref().map(&extents_of).unwrap_or_default();
+    let unreferenced = dropped_references(previous, incoming, &extents_of(&after));
+    Ok((before, after, unreferenced))
+}
+
+/// Returns a lower bound on the time of any version that references the extents of these records.
+/// The bound holds for whichever name was committed, because a retried write never uses a lower
+/// name.
+fn earliest_referrer_time(before: Option<&ObjectRow>, incoming: &ObjectRow) -> HybridTime {
+    let since = |row: &ObjectRow| {
+        let name = HybridTime(VersionState::of(row)?.name.not_before());
+        // Any node may complete an upload, and each node picks its own version name.
+        let upload = row.object.as_ref()?.upload;
+        Some(upload.map_or(name, |upload| name.min(earliest_version_time(upload))))
+    };
+    before.and_then(since).into_iter().chain(since(incoming)).min().unwrap_or_default()
+}
+
+fn is_completing(row: &UploadRow) -> bool {
+    matches!(&row.kind, UploadKind::Upload { state: UploadState::Completing { .. }, .. })
+}
+
+fn is_closed(row: &UploadRow) -> bool {
+    let UploadKind::Upload { state, .. } = &row.kind else { return false };
+    matches!(state, UploadState::Aborted | UploadState::Completed { .. })
+}
+
+/// Adds a queue entry to `batch` for everything that `change` leaves unreferenced or closes.
+///
+/// # Errors
+/// Returns an error if a record cannot be decoded.
+pub(in crate::catalog) fn queue_garbage(
+    change: &Change<'_>,
+    now: HybridTime,
+    batch: &mut Batch,
+) -> Result<(), ReplicationError> {
+    if change.before.is_none() && change.incoming == change.after && !is_upload(change) {
+        return Ok(());
+    }
+    let mut put = |object: &ObjectName, id: [u8; 16], (kind, referrers)| {
+        let name = GcEntryKey { partition: change.partition, object: object.clone(), id };
+        let row = GcEntry { kind, n: change.n, since: now, referrers };
+        let row = encode_format(&row).map_err(|error| corrupt_error(&error))?;
+        batch.put(Family::Unrefs, name.key(), row);
+        Ok::<_, ReplicationError>(())
+    };
+    let routing = change.row.routing.clone();
+    let (object, unreferenced, referrers) = if is_upload(change) {
+        let (before, after, unreferenced) = decode_change::<UploadRow>(change, extents_of_upload)?;
+        let Some((sort, upload)) = parse_upload_or_part_key(&change.row.sort) else {
+            return Err(ReplicationError::Damaged("invalid row key in the uploads table".into()));
+        };
+        let object = ObjectName { routing, sort };
+        if is_closed(&after) && !before.as_ref().is_some_and(is_closed) {
+            put(&object, *upload.as_bytes(), (GcEntryKind::Parts, None))?;
+        } else if is_completing(&after) && !before.as_ref().is_some_and(is_completing) {
+            put(&object, *upload.as_bytes(), (GcEntryKind::Completing, None))?;
+        }
+        // No version completed from the upload is older than the upload.
+        (object, unreferenced, Referrers::Since(earliest_version_time(upload)))
+    } else if change.row.table == TableId::Versions {
+        let (before, _, unreferenced) = decode_change::<VersionRow>(change, extents_of_version)?;
+        let Some((sort, name)) = parse_version_key(&change.row.sort) else {
+            return Err(ReplicationError::Damaged("invalid row key in the versions table".into()));
+        };
+        let incoming = match unreferenced.is_empty() {
+            true => None,
+            false => Some(decode_format::<VersionRow>(change.incoming)?),
+        };
+        let uploads = before.iter().chain(&incoming).filter_map(VersionRow::upload);
+        let referrers =
+            uploads.map(earliest_version_time).min().map_or(Referrers::One(name), Referrers::Since);
+        (ObjectName { routing, sort }, unreferenced, referrers)
+    } else {
+        let (before, after, unreferenced) = decode_change::<ObjectRow>(change, extents_of_object)?;
+        let object = ObjectName { routing, sort: change.row.sort.clone() };
+        let has_versions = after.version_state.is_some();
+        let since = match unreferenced.is_empty() {
+            true => HybridTime::default(),
+            false => earliest_referrer_time(
+                before.as_ref(),
+                &decode_format::<ObjectRow>(change.incoming)?,
+            ),
+        };
+        let before = before.as_ref().and_then(VersionState::of);
+        let after = VersionState::of(&after);
+        let replaced_null = before.and_then(|before| before.null_dropped_by(after.as_ref()));
+        if let Some(name) = replaced_null.filter(|_| has_versions) {
+            put(&object, name.to_bytes(), (GcEntryKind::Version, None))?;
+        }
+        // If the previous version was moved to its own row, that row now holds the references.
+        let is_moved_to_row = before
+            .is_some_and(|before| after.is_some_and(|after| after.replaced == Some(before.name)));
+        let referrers = match before {
+            Some(before) if is_planted(Mutation::AskOldName) => Referrers::One(before.name),
+            _ => Referrers::Since(since),
+        };
+        (object, if is_moved_to_row { ReferencedExtents::new() } else { unreferenced }, referrers)
+    };
+    for (id, ReferencedExtent { length, code, role }) in unreferenced {
+        let kind = GcEntryKind::Extent { length, role, code };
+        put(&object, *id.as_bytes(), (kind, Some(referrers)))?;
+    }
+    Ok(())
+}
+
+fn is_upload(change: &Change<'_>) -> bool {
+    change.row.table == TableId::Uploads
+}
+
+fn corrupt_error(error: &dyn std::fmt::Display) -> ReplicationError {
+    ReplicationError::Damaged(error.to_string())
+}
+
+/// Converts the ID of an [`GcEntryKey`] to an upload ID.
+pub(in crate::catalog) fn upload_id(id: [u8; 16]) -> UploadId {
+    UploadId::from_bytes(id)
+}
+
+#[cfg(test)]
+#[path = "queue_tests.rs"]
+mod tests;

@@ -1,0 +1,166 @@
+//! Tests for the detection of dropped references and for the keys of the garbage collection queue.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use crate::blob::{ExtentRef, ObjectName};
+use crate::catalog::gc::key_references::KeyReferences;
+use crate::catalog::locks::ObjectLock;
+use crate::catalog::records::NewObject;
+use crate::catalog::records::ObjectSettings;
+use crate::catalog::rows::{
+    BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
+    VersionState,
+};
+use crate::causality::HybridTime;
+use crate::env::UnixMillis;
+use crate::replication::Version;
+use crate::ring::Partition;
+use crate::types::{BucketId, ExtentId};
+
+use super::{
+    ExtentRole, GcEntryKey, ReferencedExtent, ReferencedExtents, dropped_references,
+    earliest_referrer_time, extents_of_upload,
+};
+
+fn id(number: u8) -> ExtentId {
+    ExtentId::from_bytes([number; 16])
+}
+
+fn referenced(ids: &[u8]) -> ReferencedExtents {
+    let named = ReferencedExtent { length: 7, code: None, role: ExtentRole::Standalone };
+    ids.iter().map(|number| (id(*number), named)).collect()
+}
+
+fn extents(ids: &[u8]) -> BodyLocation {
+    BodyLocation::Extents(
+        ids.iter().map(|number| ExtentRef { id: id(*number), length: 7, code: None }).collect(),
+    )
+}
+
+fn upload(kind: UploadKind) -> UploadRow {
+    let bucket = BucketId::from_bytes([1; 16]);
+    let conditional = BTreeMap::new();
+    UploadRow { version: Version::unminted(), bucket, bucket_epoch: 1, kind, conditional }
+}
+
+fn head(body: BodyLocation) -> Box<StoredObject> {
+    Box::new(StoredObject {
+        size: 7,
+        etag: String::new(),
+        headers: Vec::new(),
+        checksums: Vec::new(),
+        later_checksums: Vec::new(),
+        parts: Vec::new(),
+        body,
+        upload: None,
+        lock: ObjectLock::default(),
+        settings: ObjectSettings::default(),
+        data_write: None,
+        class: crate::registry::settings::StorageClass::Standard,
+        encryption: None,
+    })
+}
+
+proptest! {
+    #[test]
+    fn queue_key_round_trips(
+        partition: u32, routing: Vec<u8>, sort in prop::collection::vec(any::<u8>(), 0..1100),
+        id: [u8; 16],
+    ) {
+        let object = ObjectName { routing: routing.into(), sort: sort.into() };
+        let partition = Partition::from_be_bytes(partition.to_be_bytes());
+        let name = GcEntryKey { partition, object, id };
+
+        prop_assert_eq!(GcEntryKey::parse(&name.key()), Some(name));
+    }
+
+    #[test]
+    fn parsing_arbitrary_keys_does_not_panic(key: Vec<u8>) {
+        let _ = GcEntryKey::parse(&key);
+    }
+
+    #[test]
+    fn every_reference_is_retained_or_dropped(
+        before in prop::collection::vec(0_u8..9, 0..5),
+        incoming in prop::collection::vec(0_u8..9, 0..5),
+        after in prop::collection::vec(0_u8..9, 0..5),
+    ) {
+        let lost = dropped_references(referenced(&before), referenced(&incoming), &referenced(&after));
+
+        for number in 0..9_u8 {
+            let named = before.contains(&number) || incoming.contains(&number);
+            let expected = named && !after.contains(&number);
+            prop_assert_eq!(lost.contains_key(&id(number)), expected);
+        }
+    }
+}
+
+#[test]
+fn losing_write_drops_its_extents() {
+    // The stored record wins the merge.
+    let lost = dropped_references(referenced(&[1]), referenced(&[2]), &referenced(&[1]));
+
+    assert_eq!(lost, referenced(&[2]));
+}
+
+#[test]
+fn referrer_bound_covers_all_possible_versions() {
+    let unversioned = ObjectRow {
+        object: Some(*head(extents(&[1]))),
+        ..ObjectRow::tombstone(BucketId::from_bytes([1; 16]), 1)
+    };
+    let version = |order: u64| {
+        let VersionId::Named(name) = format!("{order:016x}{:016x}", 3).parse().unwrap() else {
+            panic!("expected a named version")
+        };
+        let lineup = VersionState::of(&unversioned).map(|lineup| VersionState { name, ..lineup });
+        ObjectRow { version_state: lineup, ..unversioned.clone() }
+    };
+    let marker = ObjectRow { object: None, ..version(2) };
+
+    // A write that lost a race was retried with a higher name.
+    assert_eq!(earliest_referrer_time(Some(&version(9)), &version(12)), HybridTime(9));
+    assert_eq!(earliest_referrer_time(Some(&version(9)), &version(5)), HybridTime(5));
+    // The write may have started before versioning was enabled.
+    assert_eq!(earliest_referrer_time(Some(&unversioned), &version(9)), HybridTime(0));
+    assert_eq!(earliest_referrer_time(Some(&marker), &version(9)), HybridTime(9));
+}
+
+#[test]
+fn upload_references_extents_only_while_completing() {
+    let state = |state| UploadKind::Upload {
+        initiated: UnixMillis(1),
+        object: NewObject::default(),
+        state,
+    };
+
+    let completing = upload(state(UploadState::Completing {
+        head: head(extents(&[1])),
+        base: None,
+        aborted: false,
+    }));
+    let modified = UnixMillis(2);
+    let completed = upload(state(UploadState::Completed {
+        head: head(extents(&[1])),
+        modified,
+        outcome_unknown: false,
+    }));
+
+    assert_eq!(extents_of_upload(&completing), referenced(&[1]));
+    assert_eq!(extents_of_upload(&completed), ReferencedExtents::new());
+    assert_eq!(extents_of_upload(&upload(UploadKind::Tombstone)), ReferencedExtents::new());
+}
+
+#[test]
+fn manifest_is_referenced_and_listed_for_expansion() {
+    let list = vec![ExtentRef { id: id(3), length: 7, code: None }];
+    let mut references = KeyReferences::default();
+
+    references.add(&extents(&[1, 2]));
+    references.add(&BodyLocation::Manifest(list.clone()));
+
+    assert_eq!(references.direct, [1, 2, 3].map(id).into());
+    assert_eq!(references.manifests, vec![list]);
+}

@@ -1,0 +1,53 @@
+//! Peer requests about objects, and their responses. The same service also carries requests about
+//! buckets and credentials.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::causality::HybridTime;
+use crate::registry::RegistryError;
+use crate::registry::settings::StorageAmount;
+use crate::types::BucketId;
+
+use super::error::CatalogError;
+use super::lost_writes::LostWrite;
+use super::usage::ShardUsage;
+
+/// A peer request about objects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum CatalogRequest {
+    /// Return the purge watermark of this partition.
+    PurgeFloor { partition: u32 },
+    /// Return the lost writes that this node has recorded for an object.
+    Lost { routing: Bytes, sort: Bytes },
+    /// Return the local usage of these index shards, from counts not much older than
+    /// `age_max_millis`.
+    Count { shards: Vec<Bytes>, age_max_millis: u64 },
+    /// Record a lost write. The receiver is the first replica of the object.
+    TakeLost { key: Bytes, lost: Bytes },
+    /// Return how much of this bucket the node has yet to re-encode.
+    Reencoding { bucket: BucketId },
+}
+
+/// The response to a [`CatalogRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum CatalogReply {
+    Done,
+    PurgeFloor { floor: HybridTime },
+    Lost { lost: Vec<LostWrite> },
+    Counted { counted: Vec<ShardUsage> },
+    Failed { error: RegistryError },
+    Reencoding { left: StorageAmount },
+}
+
+impl CatalogReply {
+    pub(super) fn failed(error: CatalogError) -> Self {
+        let error = match error {
+            CatalogError::Unavailable { outcome, reason } => {
+                RegistryError::Unavailable { outcome, reason }
+            }
+            other => RegistryError::Internal { reason: other.to_string() },
+        };
+        Self::Failed { error }
+    }
+}

@@ -1,0 +1,102 @@
+//! Reads and Paxos updates of a key's object record.
+//!
+//! # Invariant
+//! An update replaces exactly the record from which it was computed, because the update function
+//! runs inside the Paxos round.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::causality::HybridTime;
+use crate::codec::decode_format;
+use crate::registry::BucketRecord;
+use crate::replication::{NewRow, ReadDetail, RowToChange, ServiceLevel, WriteReceipt, era_of};
+use crate::types::Key;
+
+use super::error::CatalogError;
+use super::records::ObjectRecord;
+use super::row_keys::object_row;
+use super::rows::{ObjectRow, StoredObject, VersionState};
+use super::service::{Catalog, ReplicationParams, RowRead};
+
+/// The result of a successful write.
+#[derive(Clone, Debug)]
+pub struct PutReceipt {
+    /// The metadata of the object. For a part, it describes the part as if it were an object.
+    pub head: ObjectRecord,
+    /// The consistency level that the write achieved.
+    pub served: ServiceLevel,
+}
+
+impl PutReceipt {
+    /// Builds the receipt for an object record that was written under `key`.
+    pub(super) fn of(written: &WriteReceipt, key: &Key) -> Result<Self, CatalogError> {
+        let row = decode_format::<ObjectRow>(&written.record)?;
+        let version = row.version_state.as_ref().map(VersionState::id);
+        let empty = || ObjectRecord { version, ..ObjectRecord::of_deleted(key, &row.version) };
+        Ok(Self { head: row.head(key).unwrap_or_else(empty), served: written.served })
+    }
+}
+
+/// The new contents of an object record: an object or a deletion, and its inline data.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RecordUpdate {
+    pub(super) object: Option<StoredObject>,
+    pub(super) inline: Bytes,
+    /// The time at which the object was written, if that is earlier than this write.
+    pub(super) written: Option<HybridTime>,
+    /// The versioning state, in a versioned bucket.
+    pub(super) lineup: Option<VersionState>,
+}
+
+/// A function that computes a new object record from the current record and its inline data, or
+/// rejects the update. It may be called several times and must depend only on its arguments.
+pub(super) type UpdateRecordFn =
+    dyn Fn(Option<&ObjectRow>, &Bytes) -> Result<RecordUpdate, CatalogError> + Send + Sync;
+
+impl Catalog {
+    /// Reads the object record or tombstone of a key, without inline data.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    pub(super) async fn read_object_row(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<RowRead<ObjectRow>, CatalogError> {
+        self.read(&object_row(bucket, key), ReplicationParams::of(bucket), ReadDetail::Record).await
+    }
+
+    /// Replaces the object record with the result of `update` in a Paxos round. It does not retain
+    /// the previous version, even in a versioned bucket.
+    ///
+    /// # Errors
+    /// Returns the error of `update`, or an error if too few replicas respond.
+    pub(super) async fn update_object_row(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        update: Arc<UpdateRecordFn>,
+        started_at: HybridTime,
+    ) -> Result<PutReceipt, CatalogError> {
+        let empty = ObjectRow::tombstone(bucket.id, bucket.epoch);
+        let subject = RowToChange {
+            row: &object_row(bucket, key),
+            n: usize::from(bucket.n),
+            era: era_of(bucket.epoch),
+            begun: started_at,
+            tombstone: empty.clone(),
+            // The new versioning state is derived from the previous record.
+            keeps_base: bucket.is_versioned(),
+        };
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let RecordUpdate { object, inline, written, lineup } = update(current, inline)?;
+            Ok(NewRow {
+                record: ObjectRow { object, written, version_state: lineup, ..empty.clone() },
+                inline,
+            })
+        };
+        PutReceipt::of(&self.update_row(subject, update).await?, key)
+    }
+}

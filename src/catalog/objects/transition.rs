@@ -1,0 +1,235 @@
+//! Transition of an object to another storage class. The data is rewritten in the form of the new
+//! class, and the record is then updated to reference it. The ETag, dates, versions, locks and tags
+//! do not change.
+//!
+//! Data is copied in its stored form, so encrypted objects need no key. Extents move in batches,
+//! each with its own record update, so finished work is not repeated however large the object is.
+//!
+//! # Failure cases
+//! - *The object is overwritten or deleted concurrently.* The update requires the record to
+//!   reference exactly the body that was read. Otherwise the new extents are collected as orphans,
+//!   like those of a failed PUT.
+//! - *This node crashes during a batch.* The new extents are collected as orphans, and the next
+//!   scan continues after the last committed batch.
+//! - *A client is reading the object.* The old extents are retained for the read grace period, as
+//!   after an overwrite.
+//! - *A replica has not yet stored its share of a new extent.* The record references the old extent
+//!   until all replicas have their shares.
+//! - *Too many nodes are down to write the erasure code.* The object stays in its class until the
+//!   next scan.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+
+use crate::blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
+use crate::catalog::error::CatalogError;
+use crate::catalog::object_record::RecordUpdate;
+use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
+use crate::catalog::service::Catalog;
+use crate::catalog::versions::ListedVersion;
+use crate::causality::HybridTime;
+use crate::env::{UnixMillis, deadline_in, probe};
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageClass;
+use crate::replication::{Outcome, ReadDetail};
+use crate::types::{Code, Key};
+
+/// How long extents are copied before the record is updated. Replicas reject writes that started
+/// too long ago.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The timeout and the polling interval for waiting until all replicas of a new extent have their
+/// shares.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(30);
+const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The object version whose body is replaced.
+#[derive(Clone, Copy)]
+pub(in crate::catalog) struct VersionTarget<'a> {
+    pub(in crate::catalog) bucket: &'a BucketRecord,
+    pub(in crate::catalog) key: &'a Key,
+    pub(in crate::catalog) version: Option<VersionId>,
+}
+
+/// Returns whether an extent must be rewritten for a class that uses `code`. Extents shorter than
+/// one stripe are not erasure-coded.
+fn needs_rewrite(extent: &ExtentRef, code: Option<Code>) -> bool {
+    let is_long = |code: Code| extent.length.div_ceil(CHUNK_BYTES as u64) >= code.data() as u64;
+    extent.code != code && code.is_none_or(is_long)
+}
+
+fn unavailable_error(reason: &str) -> CatalogError {
+    let reason = format!("the object cannot be stored in the form of its class yet: {reason}");
+    CatalogError::Unavailable { outcome: Outcome::None, reason }
+}
+
+impl Catalog {
+    /// Moves a version to another storage class, provided that it has not changed since it was
+    /// listed.
+    ///
+    /// # Errors
+    /// - [`CatalogError::ConditionFailed`] if the version was overwritten.
+    /// - [`CatalogError::Class`] if the cluster has too few nodes for the class.
+    /// - An unavailability error if the data cannot currently be read or written in the new form.
+    /// - The errors of [`Catalog::head_object`].
+    pub(in crate::catalog) async fn move_to_class(
+        &self,
+        bucket: &BucketRecord,
+        listed: &ListedVersion,
+        class: StorageClass,
+    ) -> Result<(), CatalogError> {
+        let code = self.code_of(class, bucket)?;
+        let key = &listed.head.key;
+        let version = bucket.is_versioned().then_some(listed.id);
+        let target = VersionTarget { bucket, key, version };
+        loop {
+            let found = self.find_version(bucket, key, target.version, ReadDetail::Record).await?;
+            if found.object.class == class {
+                return Ok(());
+            }
+            // The lifecycle rule was evaluated against the listed version.
+            let head = found.head(key);
+            if (head.modified, &head.etag) != (listed.head.modified, &listed.head.etag) {
+                return Err(CatalogError::ConditionFailed);
+            }
+            // Take the start time before storing any data, because replicas use it to reject
+            // records whose data may have been garbage collected.
+            let started_at = self.coordinator.site().start_time();
+            let bytes = self.extent_write_params_for_class(class, bucket, key, started_at)?;
+            let mut extents = match &found.object.body {
+                // Small bodies are stored with their record in every class.
+                BodyLocation::Inline { .. } | BodyLocation::Attached(_) => Vec::new(),
+                place => self.extents_of(bucket, place).await?,
+            };
+            let moved = self.rewrite_batch(&bytes, &mut extents, code).await?;
+            let is_last = !extents.iter().any(|extent| needs_rewrite(extent, code));
+            let body = match moved {
+                true => self.place(bytes, extents).await?,
+                false => found.object.body.clone(),
+            };
+            probe::crash_point("data stored in a new class, record not updated");
+            let before = found.object.body;
+            let change = move |live: &StoredObject| {
+                if live.body != before {
+                    return Err(CatalogError::ConditionFailed);
+                }
+                let class = if is_last { class } else { live.class };
+                Ok(StoredObject { body: body.clone(), class, ..live.clone() })
+            };
+            self.update_body_reference(target, change, started_at).await?;
+            if is_last {
+                probe::sometimes("an object moves to another storage class");
+                return Ok(());
+            }
+        }
+    }
+
+    /// Rewrites the extents that need `code` until the batch time is up. Returns whether any extent
+    /// was rewritten.
+    async fn rewrite_batch(
+        &self,
+        bytes: &BlobWriteParams,
+        extents: &mut [ExtentRef],
+        code: Option<Code>,
+    ) -> Result<bool, CatalogError> {
+        let clock = Arc::clone(&self.coordinator.site().clock);
+        let deadline = deadline_in(&*clock, BATCH_TIME_MAX);
+        let mut moved = false;
+        for extent in extents {
+            if !needs_rewrite(extent, code) {
+                continue;
+            }
+            if moved && clock.monotonic() >= deadline {
+                break;
+            }
+            let copy = self.copy_extent(bytes.clone(), *extent).await?;
+            if copy.code != code {
+                self.blobs.discard(vec![copy], bytes);
+                return Err(unavailable_error("too many of the required nodes are down"));
+            }
+            *extent = copy;
+            moved = true;
+        }
+        Ok(moved)
+    }
+
+    /// Copies one extent and waits until all nodes of the copy have their shares. The copy is
+    /// replicated if the code in `bytes` cannot currently be written.
+    pub(in crate::catalog) async fn copy_extent(
+        &self,
+        bytes: BlobWriteParams,
+        extent: ExtentRef,
+    ) -> Result<ExtentRef, CatalogError> {
+        let bytes = self.with_registered_code(bytes).await;
+        let n = bytes.n;
+        let mut writer = self.blobs.writer(bytes.clone());
+        let mut old = self.blobs.reader().read(&[extent], n, 0..extent.length);
+        while let Some(piece) = old.next().await {
+            writer.push(piece?).await?;
+            let pause = u64::from(self.coordinator.replica().pause_millis());
+            self.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
+        }
+        let new = match writer.finish().await?[..] {
+            [new] if new.length == extent.length => new,
+            _ => {
+                return Err(unavailable_error("the copy was split into extents of different sizes"));
+            }
+        };
+        let stored = self.await_all_shares(new, n).await;
+        if stored.is_err() {
+            self.blobs.discard(vec![new], &bytes);
+        }
+        stored.map(|()| new)
+    }
+
+    /// Waits until every node of `extent` has its share, except nodes that the operator has
+    /// declared lost.
+    async fn await_all_shares(&self, extent: ExtentRef, n: usize) -> Result<(), CatalogError> {
+        let clock = &self.coordinator.site().clock;
+        let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
+        let routing = Bytes::copy_from_slice(extent.id.as_bytes());
+        loop {
+            let shares = self.blobs.prober().shares(extent, &routing, n).await?;
+            let layout = self.coordinator.layout()?;
+            let is_stored = |share: &Share| matches!(share, Share::Copy | Share::Fragment(_));
+            let lost = &layout.course().lost;
+            if shares.iter().all(|(node, share)| is_stored(share) || lost.contains(node)) {
+                return Ok(());
+            }
+            if clock.monotonic() >= deadline {
+                return Err(unavailable_error("a replica has not yet stored its share"));
+            }
+            clock.sleep(SHARE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Updates the body that a version references. Apart from the storage class, nothing that
+    /// clients can see changes.
+    pub(in crate::catalog) async fn update_body_reference(
+        &self,
+        VersionTarget { bucket, key, version }: VersionTarget<'_>,
+        change: impl Fn(&StoredObject) -> Result<StoredObject, CatalogError> + Send + Sync + 'static,
+        started_at: HybridTime,
+    ) -> Result<(), CatalogError> {
+        if bucket.is_versioned() {
+            let changed =
+                self.change_version(bucket, key, version, Arc::new(change), started_at).await;
+            return changed.map(drop);
+        }
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let row = current.ok_or(CatalogError::NoSuchKey)?;
+            let mut live = change(row.object.as_ref().ok_or(CatalogError::NoSuchKey)?)?;
+            live.settings.written.get_or_insert(UnixMillis(row.written().millis()));
+            live.data_write = Some(row.original_write());
+            Ok(RecordUpdate {
+                object: Some(live),
+                inline: inline.clone(),
+                ..RecordUpdate::default()
+            })
+        };
+        self.update_in_place(bucket, key, Arc::new(update), started_at).await.map(drop)
+    }
+}

@@ -1,0 +1,124 @@
+//! In-memory state that the re-encoding job shares with the rest of the node: the forms of recently
+//! written extents, and the remaining work in each index shard. A restarted node rebuilds it by
+//! counting again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::registry::bucket_of;
+use crate::registry::settings::{StorageAmount, StorageClass};
+use crate::ring::LayoutVersion;
+use crate::types::{BucketId, Code};
+
+use super::encoding_policy::{ExtentForm, Mismatch};
+use super::rows::{BodyLocation, StoredObject};
+
+/// The form of a body that a locally written record references. A shard has at most a few hundred
+/// distinct values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum WrittenForm {
+    /// An extent of an object.
+    Extent(StorageClass, ExtentForm),
+    /// A manifest, whose extents are unknown until it is read.
+    Manifest(StorageClass),
+    /// An erasure-coded extent of a part. Its storage class is stored only in the upload's record.
+    Part(Code),
+}
+
+/// The counts of one shard's objects that do not match their storage class, grouped by their most
+/// urgent mismatch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct MismatchCounts(pub(super) BTreeMap<Mismatch, StorageAmount>);
+
+impl MismatchCounts {
+    pub(super) fn of(&self, mismatch: Mismatch) -> StorageAmount {
+        self.0.get(&mismatch).copied().unwrap_or_default()
+    }
+
+    pub(super) fn add(&mut self, mismatch: Mismatch, amount: StorageAmount) {
+        *self.0.entry(mismatch).or_default() += amount;
+    }
+
+    pub(super) fn subtract(&mut self, mismatch: Mismatch, done: StorageAmount) {
+        let left = self.0.entry(mismatch).or_default();
+        left.objects = left.objects.saturating_sub(done.objects);
+        left.bytes = left.bytes.saturating_sub(done.bytes);
+    }
+
+    /// Returns the amount that the job will re-encode.
+    pub(super) fn pending(&self) -> StorageAmount {
+        self.of(Mismatch::Outdated) + self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::TooWide)
+    }
+
+    /// Returns the number of objects that would not survive the loss of a zone.
+    pub(super) fn zone_unsafe(&self) -> u64 {
+        (self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::UnsafeAsConfigured)).objects
+    }
+}
+
+/// The re-encoding status of one index shard.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ShardStatus {
+    /// The mismatch counts, or `None` until the shard has been counted under the current policy.
+    pub(super) census: Option<MismatchCounts>,
+    /// The plan for which the shard is known to hold no extent that is too wide, identified by its
+    /// first layout version.
+    pub(super) cleared_for: Option<LayoutVersion>,
+    /// The reason why the shard's work is postponed or has failed.
+    pub(super) wait_reason: Option<String>,
+}
+
+/// The shared re-encoding state of one node.
+#[derive(Default)]
+pub(super) struct ReencodeBacklog {
+    /// The forms written to each index shard since the job last collected them.
+    pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<WrittenForm>>>,
+    /// The shards that this node is responsible for.
+    pub(super) shards: Mutex<BTreeMap<Bytes, ShardStatus>>,
+    /// The amount re-encoded since the node started.
+    pub(super) done: Mutex<StorageAmount>,
+}
+
+impl ReencodeBacklog {
+    /// Records an object that was written to `shard`. Small objects are never erasure-coded, so
+    /// they skip the lock.
+    pub(super) fn record_object(&self, shard: &Bytes, object: &StoredObject) {
+        match &object.body {
+            BodyLocation::Inline { .. } | BodyLocation::Attached(_) => {}
+            BodyLocation::Manifest(_) => self.record(shard, [WrittenForm::Manifest(object.class)]),
+            BodyLocation::Extents(extents) => {
+                let forms = extents.iter().map(ExtentForm::of);
+                self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));
+            }
+        }
+    }
+
+    /// Records a part that was written to `shard`.
+    pub(super) fn record_part(&self, shard: &Bytes, body: &BodyLocation) {
+        if let BodyLocation::Extents(extents) = body {
+            self.record(
+                shard,
+                extents.iter().filter_map(|extent| extent.code).map(WrittenForm::Part),
+            );
+        }
+    }
+
+    fn record(&self, shard: &Bytes, written: impl IntoIterator<Item = WrittenForm>) {
+        // Copy the routing key, because it may be a slice of a large message.
+        self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().extend(written);
+    }
+
+    /// Returns the total over the shards of `bucket`, or over all shards if `bucket` is `None`.
+    pub(super) fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {
+        let mut sum = MismatchCounts::default();
+        for (shard, status) in self.shards.lock().iter() {
+            if bucket.is_none() || bucket_of(shard) == bucket {
+                let counted = status.census.iter().flat_map(|census| &census.0);
+                counted.for_each(|(mismatch, amount)| sum.add(*mismatch, *amount));
+            }
+        }
+        sum
+    }
+}

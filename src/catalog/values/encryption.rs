@@ -1,0 +1,85 @@
+//! Encryption of key-value data at rest. Values are encrypted if the cluster is configured to
+//! encrypt all data. They are small, so each value is wrapped directly, in the same way as an
+//! object key.
+
+use bytes::Bytes;
+
+use crate::catalog::encryption_error::EncryptionError;
+use crate::catalog::error::CatalogError;
+use crate::catalog::object_keys::{cluster_key, require_encryption_support};
+use crate::cipher::{CannotDecrypt, Salt};
+use crate::codec::Crc32c;
+use crate::registry::{BucketRecord, KeyName, NamedKey};
+use crate::types::Key;
+
+use super::handle::KvStore;
+use super::kv_row::KvValue;
+
+/// Returns the associated data for a value's encryption. It never equals the associated data of an
+/// object key.
+fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
+    [&bucket.id.as_bytes()[..], b"\0value\0", key.as_bytes()].concat()
+}
+
+impl KvStore<'_> {
+    /// Converts a value to its stored form, encrypting it if required.
+    pub(super) async fn encrypt_value(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        value: Bytes,
+    ) -> Result<KvValue, CatalogError> {
+        if !self.directory.encrypts_all() {
+            return Ok(KvValue::new(value));
+        }
+        require_encryption_support(self.coordinator)?;
+        let NamedKey { generation, secret, .. } = self.directory.usual_key().await?;
+        let salt = Salt::new(self.coordinator.site().entropy.next_id());
+        let wrapped = secret.wrap(&value, &associated_data(bucket, key), salt)?;
+        Ok(KvValue::encrypted(wrapped.into(), generation))
+    }
+
+    /// Returns the checksum and the plaintext of a stored value.
+    ///
+    /// # Errors
+    /// Returns [`CatalogError::Encryption`] if the value cannot be decrypted. Such a value is never
+    /// reported as absent.
+    pub(super) fn decrypt_value(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        value: &KvValue,
+    ) -> Result<(Crc32c, Bytes), CatalogError> {
+        let missing_data =
+            || CatalogError::Internal { reason: "the value was read without its data".into() };
+        let bytes = value.bytes.as_ref().ok_or_else(missing_data)?;
+        let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
+        let secret = cluster_key(self.directory, &KeyName::usual(), generation)?;
+        let plaintext = secret.unwrap(bytes, &associated_data(bucket, key));
+        let plaintext = Bytes::from(plaintext.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
+        Ok((Crc32c::of(&plaintext), plaintext))
+    }
+
+    /// Re-encrypts a stored value under the current key generation. Returns whether the value used
+    /// an earlier generation.
+    pub(in crate::catalog) fn rewrap_value(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        value: &mut KvValue,
+    ) -> Result<bool, CatalogError> {
+        let (Some(old), Some(bytes)) = (value.generation, &value.bytes) else { return Ok(false) };
+        let newest = self.directory.newest_key(&KeyName::usual());
+        let Some(newest) = newest.filter(|newest| newest.generation > old) else {
+            return cluster_key(self.directory, &KeyName::usual(), old).map(|_| false);
+        };
+        let (_, plaintext) = self.decrypt_value(bucket, key, value)?;
+        let wrapped = newest.secret.wrap(
+            &plaintext,
+            &associated_data(bucket, key),
+            Salt::of_wrapped(bytes)?,
+        )?;
+        *value = KvValue::encrypted(wrapped.into(), newest.generation);
+        Ok(true)
+    }
+}

@@ -1,0 +1,120 @@
+//! The catalog's write hook, which runs as part of every local change to an object, version, upload
+//! or KV row.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::codec::decode_format;
+use crate::registry::RegistryCache;
+use crate::replication::{Change, DataPresence, NodeContext, ReplicationError, TableId, WriteHook};
+use crate::store::{Batch, Rows};
+
+use super::gc::queue_garbage;
+use super::key_generation::KeyFences;
+use super::lost_writes::LostWrites;
+use super::reencode_backlog::ReencodeBacklog;
+use super::rotation::check_key_fences;
+use super::rows::{ObjectRow, UploadKind, UploadRow};
+
+/// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
+/// writes, and rejects new references to a key generation that is being retired.
+pub struct CatalogWriteHook {
+    site: Arc<NodeContext>,
+    pub(super) lost_writes: Arc<LostWrites>,
+    pub(super) key_fences: Arc<KeyFences>,
+    pub(super) backlog: Arc<ReencodeBacklog>,
+}
+
+impl CatalogWriteHook {
+    /// Creates the hook for the local store `rows`. `local` supplies the consistency level of each
+    /// bucket.
+    #[must_use]
+    pub fn new(rows: Rows, site: Arc<NodeContext>, local: Arc<RegistryCache>) -> Arc<Self> {
+        let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
+        Arc::new(Self { site, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
+    }
+
+    /// Returns this hook for each table to which it applies.
+    #[must_use]
+    pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn WriteHook>> {
+        let hook = || Arc::clone(self) as Arc<dyn WriteHook>;
+        [TableId::Objects, TableId::Uploads, TableId::Versions, TableId::Kv, TableId::Registers]
+            .into_iter()
+            .map(|table| (table, hook()))
+            .collect()
+    }
+}
+
+impl WriteHook for CatalogWriteHook {
+    fn accompany(
+        &self,
+        change: &Change<'_>,
+        batch: &mut Batch,
+    ) -> Result<DataPresence, ReplicationError> {
+        check_key_fences(&self.key_fences.fenced_keys(|| self.site.clock.monotonic()), change)?;
+        if matches!(change.row.table, TableId::Kv | TableId::Registers) {
+            return Ok(DataPresence::All);
+        }
+        queue_garbage(change, self.site.date(), batch)?;
+        if change.row.table == TableId::Objects {
+            let incoming = decode_format::<ObjectRow>(change.incoming)?;
+            if let Some(object) = &incoming.object {
+                self.backlog.record_object(&change.row.routing, object);
+            }
+            self.lost_writes.record_conflict(change, incoming, batch)?;
+        } else if change.row.table == TableId::Uploads
+            && let UploadKind::Part { body, .. } = decode_format::<UploadRow>(change.after)?.kind
+        {
+            self.backlog.record_part(&change.row.routing, &body);
+        }
+        Ok(DataPresence::All)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+
+    use super::CatalogWriteHook;
+    use crate::catalog::key_generation::KeyGeneration;
+    use crate::catalog::values::{KvValue, RegisterRow};
+    use crate::causality::HybridTime;
+    use crate::codec::encode_format;
+    use crate::env::{OsClock, OsEntropy, TokioTasks};
+    use crate::registry::{KeyName, RegistryCache, SecretBox};
+    use crate::replication::{Change, NodeContext, RowKey, TableId};
+    use crate::ring::Partition;
+    use crate::store::{Batch, CommitLimits, MetaOptions, RocksMeta, Rows};
+    use crate::types::{BucketId, NodeId, OperationId};
+
+    #[tokio::test]
+    async fn a_value_under_a_generation_is_rejected_while_that_generation_is_fenced() {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = RocksMeta::open(directory.path(), MetaOptions::default()).unwrap();
+        let tasks = Arc::new(TokioTasks::current());
+        let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
+        let environment =
+            (Arc::new(OsClock::new()) as _, Arc::new(OsEntropy::new()) as _, tasks as _);
+        let site =
+            NodeContext::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), environment);
+        let local = RegistryCache::new(SecretBox::new(b"secret").unwrap());
+        let write_hook = CatalogWriteHook::new(rows, Arc::clone(&site), local);
+        let value = KvValue::encrypted(Bytes::from_static(b"ciphertext"), 1);
+        let record = RegisterRow::from_request((BucketId::from_bytes([1; 16]), 1), Some(value));
+        let after = &encode_format(&record).unwrap()[..];
+        let row = &RowKey { table: TableId::Registers, routing: Bytes::new(), sort: Bytes::new() };
+        let change =
+            Change { row, partition: Partition(0), n: 3, before: None, incoming: after, after };
+        let is_accepted =
+            || write_hook.by_table()[&row.table].accompany(&change, &mut Batch::new()).is_ok();
+        let (id, key) =
+            (OperationId::from_bytes([1; 16]), KeyGeneration::of_cluster(KeyName::usual(), 1));
+
+        write_hook.key_fences.set_fence(id, key, site.clock.monotonic());
+        assert!(!is_accepted());
+        write_hook.key_fences.lift_fence(id);
+        assert!(is_accepted());
+    }
+}

@@ -1,0 +1,166 @@
+//! Changes to a bucket's settings, versioning state and object lock configuration.
+
+use std::sync::Arc;
+
+use crate::replication::{Level, Outcome, TableId};
+use crate::types::BucketId;
+
+use super::changes::RegistryRequest;
+use super::error::RegistryError;
+use super::lock_rule::LockRule;
+use super::records::{BucketName, BucketRecord, Versioning};
+use super::replicated_tables::Propagation;
+use super::rows::BucketRow;
+use super::service::Registry;
+use super::settings::SettingsChange;
+
+impl Registry {
+    /// Applies a change to `bucket` and returns the updated bucket.
+    pub(super) async fn change_bucket(
+        &self,
+        change: RegistryRequest,
+        bucket: &BucketRecord,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.change(change).await?;
+        self.bucket(bucket.name.as_str()).ok_or(RegistryError::NoSuchBucket)
+    }
+
+    /// Changes one setting of a bucket.
+    ///
+    /// When this returns, every member that is up has stored the setting durably and applies it to
+    /// new requests. A request that started earlier may still use the old setting.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
+    /// release does not support the setting.
+    pub async fn change_settings(
+        &self,
+        bucket: &BucketRecord,
+        change: SettingsChange,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        if change.is_unknown_to_old_releases() {
+            self.require_setting_support()?;
+        }
+        if let Some(feature) = change.needs_upgraded_members() {
+            self.require_upgraded_members(feature)?;
+        }
+        let (name, id) = (bucket.name.clone(), bucket.id);
+        self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
+    }
+
+    /// Rejects a newer setting if any member runs a release that would drop it while changing
+    /// another setting.
+    pub(super) fn require_setting_support(&self) -> Result<(), RegistryError> {
+        let Some(outdated) = self.coordinator.member_behind()? else { return Ok(()) };
+        let reason = format!(
+            "node {outdated} runs a release that does not support this setting; upgrade it first"
+        );
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    /// Rejects the use of `feature` until every member has feature revision 1 or later.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
+    pub fn require_upgraded_members(&self, feature: &str) -> Result<(), RegistryError> {
+        let Some(older) = self.coordinator.member_below(1)? else { return Ok(()) };
+        let reason = format!(
+            "node {older} runs a release that does not support {feature}; upgrade it first"
+        );
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    pub(super) async fn apply_settings(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+        change: SettingsChange,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
+        let current = self.active_bucket_row(name, id)?;
+        let settings = Arc::new(current.settings.changed(change));
+        let row = BucketRow { settings, ..current.clone() };
+        self.replace(Some(&current), &row, Propagation::Quorum).await.map(drop)
+    }
+
+    /// Enables or suspends versioning. When this returns, no write that started before the change
+    /// can be acknowledged.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unversionable`] if the bucket's level is not `strong`, and
+    /// [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`RegistryError::Unavailable`] if so many members are down that some key may lack a quorum.
+    pub async fn set_versioning(
+        &self,
+        bucket: &BucketRecord,
+        versioning: Versioning,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let (name, id) = (bucket.name.clone(), bucket.id);
+        self.change_bucket(RegistryRequest::SetVersioning { name, id, versioning }, bucket).await
+    }
+
+    pub(super) async fn apply_versioning(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+        versioning: Versioning,
+    ) -> Result<(), RegistryError> {
+        let change = |row: &BucketRow| match row.level {
+            _ if row.lock.is_some() && versioning != Versioning::Enabled => {
+                let reason = "An Object Lock configuration is present on this bucket, so the \
+                              versioning state cannot be changed.";
+                Err(RegistryError::Lockless { reason: reason.to_owned() })
+            }
+            Level::Strong if versioning.is_never() => {
+                let reason =
+                    "versioning cannot be disabled once it was enabled; suspend it instead"
+                        .to_owned();
+                Err(RegistryError::Refused { reason })
+            }
+            Level::Strong => Ok(BucketRow { versioning, ..row.clone() }),
+            level => Err(RegistryError::Unversionable { level }),
+        };
+        // An unchanged row is written again, because an earlier attempt may have reached too few
+        // members. Its epoch stays the same, so writes in flight are not rejected as stale.
+        let change = |row: BucketRow| {
+            let next = change(&row)?;
+            let epoch = row.epoch.saturating_add(u64::from(next != row));
+            Ok(BucketRow { epoch, ..next })
+        };
+        self.apply_fenced(name, id, change).await
+    }
+
+    /// Permanently enables object lock on a versioned bucket and sets the default retention for new
+    /// versions.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Lockless`] if versioning is not enabled, and
+    /// [`RegistryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`RegistryError::Unavailable`] if so many members are down that some key may lack a quorum.
+    pub async fn set_lock(
+        &self,
+        bucket: &BucketRecord,
+        rule: LockRule,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let (name, id) = (bucket.name.clone(), bucket.id);
+        self.change_bucket(RegistryRequest::SetLock { name, id, rule }, bucket).await
+    }
+
+    pub(super) async fn apply_lock_rule(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+        rule: LockRule,
+    ) -> Result<(), RegistryError> {
+        let change = |row: BucketRow| {
+            if row.versioning != Versioning::Enabled {
+                let reason = "Versioning must be 'Enabled' on the bucket to apply an Object Lock \
+                              configuration";
+                return Err(RegistryError::Lockless { reason: reason.to_owned() });
+            }
+            Ok(BucketRow { lock: Some(rule), ..row })
+        };
+        self.apply_with_new_epoch(name, id, change).await
+    }
+}

@@ -1,0 +1,240 @@
+//! Bucket creation, and bucket changes that must fence writes in flight.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::env::deadline_in;
+use crate::replication::{Level, NodeContext, Outcome, TableId, Version, max_registry_staleness};
+use crate::types::BucketId;
+
+use super::changes::RegistryRequest;
+use super::error::RegistryError;
+use super::lock_rule::{LockRule, ObjectLocking};
+use super::records::{
+    BucketName, BucketRecord, MAX_REPLICATION_FACTOR, OwnerId, Versioning, check_level,
+};
+use super::replicated_tables::{MissedMembers, Propagation};
+use super::rows::{BucketRow, BucketState};
+use super::service::Registry;
+use super::settings::BucketSettings;
+
+/// Default replication factor of a bucket.
+const DEFAULT_REPLICATION_FACTOR: u8 = 3;
+/// Number of index shards across which a bucket's keys are spread.
+const INDEX_SHARDS: u16 = 16;
+/// Maximum time for which this node waits to learn of a bucket change that a replica already knows.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval at which a waiting node checks whether a change has arrived.
+pub(super) const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Parameters of a new bucket. This type is part of the wire format between nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CreateBucket {
+    /// Bucket name.
+    pub name: BucketName,
+    /// Account that owns the bucket.
+    pub owner: OwnerId,
+    /// Consistency level. The default is `strong`.
+    pub level: Option<Level>,
+    /// Replication factor. The default is 3.
+    #[serde(default)]
+    pub n: Option<u8>,
+    /// Whether object lock is enabled. If so, versioning is enabled too, atomically with the
+    /// creation.
+    #[serde(default)]
+    pub locking: ObjectLocking,
+    /// Initial settings.
+    #[serde(default)]
+    pub settings: Arc<BucketSettings>,
+}
+
+impl CreateBucket {
+    /// Returns the parameters for a bucket with the given level and default settings.
+    #[must_use]
+    pub fn new(name: BucketName, owner: OwnerId, level: Level) -> Self {
+        let (locking, settings) = (ObjectLocking::Off, Arc::default());
+        Self { name, owner, level: Some(level), n: None, locking, settings }
+    }
+
+    fn n(&self) -> u8 {
+        self.n.unwrap_or(DEFAULT_REPLICATION_FACTOR)
+    }
+
+    fn level(&self) -> Level {
+        self.level.unwrap_or(Level::Strong)
+    }
+
+    /// Validates the replication factor, the level and the object lock flag.
+    fn validate(&self) -> Result<(), RegistryError> {
+        let (n, level) = (self.n(), self.level());
+        if !(1..=MAX_REPLICATION_FACTOR).contains(&n) {
+            let reason = format!(
+                "the replication factor must be between 1 and {MAX_REPLICATION_FACTOR}, but is {n}"
+            );
+            return Err(RegistryError::Refused { reason });
+        }
+        check_level(level, n)?;
+        match self.locking == ObjectLocking::On && level != Level::Strong {
+            true => Err(RegistryError::Unversionable { level }),
+            false => Ok(()),
+        }
+    }
+
+    /// Builds the row for a new bucket, assuming that its name has never been used.
+    fn row(&self, context: &NodeContext) -> BucketRow {
+        let locked = self.locking == ObjectLocking::On;
+        BucketRow {
+            version: Version::unminted(),
+            id: BucketId::from_bytes(context.entropy.next_id()),
+            name: self.name.clone(),
+            owner: self.owner.clone(),
+            created: context.clock.wall(),
+            epoch: 1,
+            n: self.n(),
+            index_shards: INDEX_SHARDS,
+            level: self.level(),
+            state: BucketState::Active,
+            versioning: if locked { Versioning::Enabled } else { Versioning::Never },
+            lock: locked.then(LockRule::default),
+            settings: Arc::clone(&self.settings),
+            sloppy_until: None,
+            plain_since: None,
+            former: Vec::new(),
+        }
+    }
+}
+
+impl Registry {
+    /// Creates a bucket. When this returns, the bucket is committed and stored on every member that
+    /// responded.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::BucketOwned`] or [`RegistryError::BucketTaken`] if the name is in
+    /// use, and [`RegistryError::Unversionable`] if object lock is requested at a level other than
+    /// `strong`. Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    pub async fn create_bucket(
+        &self,
+        params: CreateBucket,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let name = params.name.clone();
+        self.change(RegistryRequest::CreateBucket(params)).await?;
+        self.bucket(name.as_str()).ok_or_else(|| RegistryError::Unavailable {
+            outcome: Outcome::Unknown,
+            reason: "the bucket was created, but the change has not reached this node yet"
+                .to_owned(),
+        })
+    }
+
+    pub(super) async fn apply_create_bucket(
+        &self,
+        params: CreateBucket,
+    ) -> Result<(), RegistryError> {
+        params.validate()?;
+        self.finish_pending_deletion(&params.name).await?;
+        let _row_lock = self.lock_row(TableId::Buckets, params.name.as_str()).await;
+        let existing = self.copy.bucket_row(params.name.as_str());
+        let mut row = params.row(self.coordinator.site());
+        match &existing {
+            Some(existing) if existing.state == BucketState::Deleting => {
+                return Err(RegistryError::BucketChanging);
+            }
+            Some(existing) if existing.state == BucketState::Active => {
+                // If an earlier creation was interrupted, the periodic exchange propagates its row.
+                return Err(match existing.owner == params.owner {
+                    true => RegistryError::BucketOwned,
+                    false => RegistryError::BucketTaken,
+                });
+            }
+            Some(existing) => {
+                row.epoch = existing.epoch.saturating_add(1);
+                row.former = existing.predecessors_for_successor();
+                // Leftover data of the previous bucket keeps its replica count, so its erasure
+                // codes must stay known.
+                let codes = existing.settings.codes.clone();
+                row.settings = Arc::new(BucketSettings { codes, ..(*row.settings).clone() });
+            }
+            None => {}
+        }
+        self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
+    }
+
+    /// Returns the row of an active bucket. The ID must match, so that a change intended for a
+    /// deleted bucket is never applied to a new bucket with the same name.
+    pub(super) fn active_bucket_row(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+    ) -> Result<BucketRow, RegistryError> {
+        let row = self.copy.bucket_row(name.as_str()).filter(|row| row.id == id);
+        let row = row.ok_or(RegistryError::NoSuchBucket)?;
+        match row.state {
+            BucketState::Active => Ok(row),
+            BucketState::Deleting => Err(RegistryError::BucketChanging),
+            BucketState::Deleted => Err(RegistryError::NoSuchBucket),
+        }
+    }
+
+    /// Applies a change that writes depend on, and increments the bucket epoch. Returns only when
+    /// so many members have the new epoch that no write from an older epoch can be acknowledged.
+    pub(super) async fn apply_with_new_epoch(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+        change: impl FnOnce(BucketRow) -> Result<BucketRow, RegistryError> + Send,
+    ) -> Result<(), RegistryError> {
+        let change = |row: BucketRow| {
+            let epoch = row.epoch.saturating_add(1);
+            Ok(BucketRow { epoch, ..change(row)? })
+        };
+        self.apply_fenced(name, id, change).await
+    }
+
+    /// Works like [`Self::apply_with_new_epoch`], except that `change` sets the epoch.
+    pub(super) async fn apply_fenced(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+        change: impl FnOnce(BucketRow) -> Result<BucketRow, RegistryError> + Send,
+    ) -> Result<(), RegistryError> {
+        let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
+        let existing = self.active_bucket_row(name, id)?;
+        let row = change(existing.clone())?;
+        let missed = self.replace(Some(&existing), &row, Propagation::fence(&existing)).await?;
+        drop(row_lock);
+        if missed != MissedMembers(0) {
+            // Until this delay has passed, members that missed the change may still write with the
+            // old epoch and supersede current values.
+            let members = self.coordinator.layout()?.members().len();
+            let delay = max_registry_staleness(usize::from(existing.n).min(members));
+            self.coordinator.site().clock.sleep(delay).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the current version of `bucket` at the level that the request specified. A
+    /// coordinator calls this after a replica rejected a write because the bucket had changed, and
+    /// may then retry the write once.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
+    /// [`RegistryError::BucketChanging`] if the change does not reach this node in time.
+    pub(crate) async fn refresh_bucket(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<BucketRecord, RegistryError> {
+        let clock = &self.coordinator.site().clock;
+        let deadline = deadline_in(&**clock, REFRESH_TIMEOUT);
+        loop {
+            let row = self.active_bucket_row(&bucket.name, bucket.id)?;
+            if row.epoch > bucket.epoch {
+                return Ok(row.record().at_level(bucket.asked)?);
+            }
+            if clock.monotonic() >= deadline {
+                return Err(RegistryError::BucketChanging);
+            }
+            clock.sleep(CHANGE_POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,486 @@
+//! In-memory view of the buckets and credentials on this node. It is updated with every committed
+//! change to their tables.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+use crate::codec::decode_format;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::replication::{
+    Guard, IncomingWrite, Level, Record, ReplicationError, ReplicationMode, TableId, TableSnapshot,
+    Verdict, Watcher, WritePurpose, era_of,
+};
+use crate::store::Rows;
+use crate::types::BucketId;
+
+use super::named_keys::is_key;
+use super::records::{BucketName, BucketRecord, Credential, OwnerId};
+use super::replicated_tables::TABLES;
+use super::root::ROOT_OWNER_ID;
+use super::rows::{BucketRow, BucketState, CredentialRow};
+use super::secret_box::SecretBox;
+use super::secret_rotation::ROTATION_MARKER_ID;
+use super::settings::Quota;
+use super::shards::bucket_of;
+
+/// Stored row of a bucket, with the record derived from it.
+struct CachedBucket {
+    row: BucketRow,
+    record: Arc<BucketRecord>,
+}
+
+#[derive(Default)]
+struct Tables {
+    buckets: BTreeMap<String, CachedBucket>,
+    /// State and epoch of each bucket, including deleted buckets.
+    states: BTreeMap<BucketId, (BucketState, u64)>,
+    names: BTreeMap<BucketId, String>,
+    /// Credential rows by access key ID. The decrypted credential is `None` if the secret cannot be
+    /// decrypted.
+    credentials: BTreeMap<String, (CredentialRow, Option<Arc<Credential>>)>,
+    /// Whether credentials exist but none of them can be decrypted.
+    is_locked: bool,
+    /// Access key ID of each owner's credential. The ID may since have been reused for another
+    /// owner.
+    owners: BTreeMap<OwnerId, String>,
+}
+
+/// This node's in-memory view of buckets and credentials.
+///
+/// It also acts as a write guard. The guard rejects rows of buckets that are deleted or being
+/// deleted, and writes that started before their bucket changed.
+pub struct RegistryCache {
+    tables: RwLock<Tables>,
+    secrets: SecretBox,
+}
+
+impl RegistryCache {
+    /// Loads the committed buckets and credentials from `rows`, and decrypts the credentials with
+    /// `secrets`.
+    ///
+    /// # Errors
+    /// Returns an error if the rows cannot be read.
+    pub fn open(rows: &Rows, secrets: SecretBox) -> Result<Arc<Self>, ReplicationError> {
+        let cache = Self::new(secrets);
+        for table in TABLES {
+            let decided = TableSnapshot::read(rows, table)?.decided();
+            cache.apply_all(table, decided.values());
+        }
+        Ok(cache)
+    }
+
+    /// Creates an empty view.
+    pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
+        Arc::new(Self { tables: RwLock::default(), secrets })
+    }
+
+    pub(super) fn secrets(&self) -> &SecretBox {
+        &self.secrets
+    }
+
+    /// Returns the watchers that apply every committed change of the registry tables to this view.
+    #[must_use]
+    pub fn watchers(self: &Arc<Self>) -> BTreeMap<TableId, Watcher> {
+        let watch = |table: TableId| -> (TableId, Watcher) {
+            let cache = Arc::clone(self);
+            (table, Box::new(move |_sort: &[u8], record: &Bytes| cache.apply(table, record)))
+        };
+        TABLES.into_iter().map(watch).collect()
+    }
+
+    fn apply(&self, table: TableId, record: &Bytes) {
+        self.apply_all(table, std::iter::once(record));
+    }
+
+    fn apply_all<'a>(&self, table: TableId, records: impl Iterator<Item = &'a Bytes>) {
+        let mut tables = self.tables.write();
+        for record in records {
+            self.apply_one(&mut tables, table, record);
+        }
+        if table == TableId::Credentials {
+            let mut live = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
+            tables.is_locked = live.peek().is_some() && live.all(|(_, open)| open.is_none());
+        }
+    }
+
+    fn apply_one(&self, tables: &mut Tables, table: TableId, record: &Bytes) {
+        let result = match table {
+            TableId::Buckets => decode_format::<BucketRow>(record).map(|row| {
+                apply_bucket(tables, row);
+            }),
+            TableId::Credentials => decode_format::<CredentialRow>(record).map(|row| {
+                self.apply_credential(tables, row);
+            }),
+            TableId::Objects
+            | TableId::Uploads
+            | TableId::Kv
+            | TableId::Extents
+            | TableId::Versions
+            | TableId::Registers
+            | TableId::Layouts => Ok(()),
+        };
+        if let Err(error) = result {
+            tracing::error!(%error, ?table, "ignored a registry record that could not be decoded");
+        }
+    }
+
+    fn apply_credential(&self, tables: &mut Tables, row: CredentialRow) {
+        // Changes may be reported out of order, so the higher version wins.
+        if let Some((cached, _)) = tables.credentials.get(&row.access_key_id)
+            && cached.version().order() > row.version().order()
+        {
+            return;
+        }
+        let id = row.access_key_id.clone();
+        let decrypted = self.secrets.open(&id, &row.sealed_secret);
+        if let Err(error) = &decrypted
+            && !row.deleted
+        {
+            tracing::error!(access_key_id = id, %error, "failed to decrypt a credential");
+        }
+        let credential = decrypted.ok().map(|secret_access_key| {
+            Arc::new(Credential {
+                access_key_id: id.clone(),
+                secret_access_key,
+                owner: row.owner.clone(),
+                name: row.name.clone(),
+                created: row.created,
+            })
+        });
+        // All root credentials share one owner, and a deleted credential must not displace a live
+        // one.
+        if !row.deleted || !tables.owners.contains_key(&row.owner) {
+            tables.owners.insert(row.owner.clone(), id.clone());
+        }
+        let is_deleted_root = row.deleted && row.owner.0 == ROOT_OWNER_ID;
+        tables.credentials.insert(id, (row, credential));
+        if is_deleted_root {
+            // A rotation leaves two root credentials. The remaining one now represents the owner.
+            let mut rows = tables.credentials.values().map(|(row, _)| row);
+            if let Some(root) = rows.find(|row| !row.deleted && row.owner.0 == ROOT_OWNER_ID) {
+                tables.owners.insert(root.owner.clone(), root.access_key_id.clone());
+            }
+        }
+    }
+
+    /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
+    /// during its emptiness check, while its replicas reject writes.
+    pub(super) fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
+        let tables = self.tables.read();
+        let cached =
+            tables.buckets.get(name).filter(|cached| cached.row.state != BucketState::Deleted);
+        cached.map(|cached| Arc::clone(&cached.record))
+    }
+
+    /// Returns the names of the buckets whose rows satisfy `predicate`.
+    pub(super) fn bucket_names_where(
+        &self,
+        predicate: impl Fn(&BucketRow) -> bool,
+    ) -> Vec<BucketName> {
+        let tables = self.tables.read();
+        let matching = tables.buckets.values().filter(|cached| predicate(&cached.row));
+        matching.map(|cached| cached.row.name.clone()).collect()
+    }
+
+    /// Returns the row of the named bucket, in any state.
+    pub(super) fn bucket_row(&self, name: &str) -> Option<BucketRow> {
+        self.tables.read().buckets.get(name).map(|cached| cached.row.clone())
+    }
+
+    /// Returns the bucket with this ID, unless it was deleted.
+    pub(crate) fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
+        let tables = self.tables.read();
+        let name = tables.names.get(&id)?;
+        let cached = tables.buckets.get(name).filter(|cached| cached.row.id == id)?;
+        (cached.row.state != BucketState::Deleted).then(|| Arc::clone(&cached.record))
+    }
+
+    pub(super) fn buckets(&self) -> Vec<Arc<BucketRecord>> {
+        self.tables
+            .read()
+            .buckets
+            .values()
+            .filter(|cached| cached.row.state != BucketState::Deleted)
+            .map(|cached| Arc::clone(&cached.record))
+            .collect()
+    }
+
+    /// Returns every replication factor and fragment count that stored data may have, including the
+    /// data of deleted buckets.
+    pub(super) fn copies_ever(&self) -> Vec<u8> {
+        let replica_counts = |row: &BucketRow| {
+            let codes = row.settings.codes.iter().map(|code| code.fragments());
+            let fragments = codes.map(|count| u8::try_from(count).unwrap_or(u8::MAX));
+            fragments.chain([row.n]).collect::<Vec<u8>>()
+        };
+        self.tables.read().buckets.values().flat_map(|cached| replica_counts(&cached.row)).collect()
+    }
+
+    /// Returns whether a bucket is known to be permanently deleted.
+    pub(super) fn is_deleted(&self, bucket: BucketId) -> bool {
+        self.tables
+            .read()
+            .states
+            .get(&bucket)
+            .is_some_and(|(state, _)| *state == BucketState::Deleted)
+    }
+
+    pub(super) fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
+        if is_key(access_key_id) { None } else { self.entry(access_key_id) }
+    }
+
+    /// Returns the credential or named key stored under `id`.
+    pub(super) fn entry(&self, id: &str) -> Option<Arc<Credential>> {
+        let tables = self.tables.read();
+        let (row, credential) = tables.credentials.get(id)?;
+        credential.clone().filter(|_| !row.deleted)
+    }
+
+    /// Returns the live credentials and named keys whose IDs start with `prefix`.
+    pub(super) fn entries_with_prefix(&self, prefix: &str) -> Vec<Arc<Credential>> {
+        let tables = self.tables.read();
+        let live = tables.with_prefix(prefix).filter(|(_, (row, _))| !row.deleted);
+        live.filter_map(|(_, (_, credential))| credential.clone()).collect()
+    }
+
+    /// Returns the IDs that start with `prefix`, including those of deleted rows.
+    pub(super) fn ids_with_prefix(&self, prefix: &str) -> Vec<String> {
+        self.tables.read().with_prefix(prefix).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns the credential that represents `owner`.
+    pub(super) fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
+        let id = self.tables.read().owners.get(owner).cloned()?;
+        self.credential(&id).filter(|credential| credential.owner == *owner)
+    }
+
+    /// Returns the name of `owner`'s credential and the combined quota for its buckets, if it has a
+    /// quota.
+    pub(super) fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
+        let tables = self.tables.read();
+        let (row, _) = tables.credentials.get(tables.owners.get(owner)?)?;
+        let applies = !row.deleted && row.owner == *owner && !row.quota.is_none();
+        applies.then(|| (row.name.clone(), row.quota))
+    }
+
+    pub(super) fn credential_row(&self, access_key_id: &str) -> Option<CredentialRow> {
+        self.tables.read().credentials.get(access_key_id).map(|(row, _)| row.clone())
+    }
+
+    /// Returns the rows of all live credentials and named keys.
+    pub(super) fn live_rows(&self) -> Vec<CredentialRow> {
+        let tables = self.tables.read();
+        tables
+            .credentials
+            .values()
+            .map(|(row, _)| row)
+            .filter(|row| is_live(row))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the access key IDs of the credentials whose secrets cannot be decrypted.
+    pub(super) fn undecryptable_ids(&self) -> Vec<String> {
+        let tables = self.tables.read();
+        let undecryptable_ids =
+            tables.credentials.iter().filter(|(_, (row, open))| is_live(row) && open.is_none());
+        undecryptable_ids.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns whether credentials exist but none of them can be decrypted.
+    pub(super) fn is_locked(&self) -> bool {
+        self.tables.read().is_locked
+    }
+
+    pub(super) fn credentials(&self) -> Vec<Arc<Credential>> {
+        let tables = self.tables.read();
+        let mut credentials: Vec<_> = tables
+            .credentials
+            .values()
+            .filter(|(row, _)| !row.deleted && !is_key(&row.access_key_id))
+            .filter_map(|(_, credential)| credential.clone())
+            .collect();
+        credentials.sort_by(|a, b| (&a.name, &a.access_key_id).cmp(&(&b.name, &b.access_key_id)));
+        credentials
+    }
+}
+
+/// Returns whether a row is a live credential or named key.
+fn is_live(row: &CredentialRow) -> bool {
+    !row.deleted && row.access_key_id != ROTATION_MARKER_ID
+}
+
+fn apply_bucket(tables: &mut Tables, row: BucketRow) {
+    let name = row.name.as_str().to_owned();
+    if let Some(cached) = tables.buckets.get(&name)
+        && cached.row.version().order() > row.version().order()
+    {
+        return;
+    }
+    if let Some(replaced) = tables.buckets.get(&name).filter(|cached| cached.row.id != row.id) {
+        tables.states.insert(replaced.row.id, (BucketState::Deleted, replaced.row.epoch));
+    }
+    // A node that has restarted or was down may have no other record of the earlier buckets with
+    // this name.
+    for deleted in &row.former {
+        tables.states.insert(*deleted, (BucketState::Deleted, row.epoch));
+    }
+    tables.states.insert(row.id, (row.state, row.epoch));
+    tables.names.insert(row.id, name.clone());
+    let record = Arc::new(row.record());
+    tables.buckets.insert(name, CachedBucket { row, record });
+}
+
+impl Tables {
+    /// Iterates over the credential rows whose IDs start with `prefix`.
+    fn with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a String, &'a (CredentialRow, Option<Arc<Credential>>))> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        self.credentials.range::<str, _>(from).take_while(move |(id, _)| id.starts_with(prefix))
+    }
+
+    /// Returns the write path that applies to the rows of a routing key.
+    ///
+    /// Once a bucket is no longer `strong`, its last-write-wins writes ignore Paxos promises, so a
+    /// Paxos round could overwrite them. A deleted bucket accepts no writes.
+    fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
+        let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
+        let (id, epoch) = match state {
+            None => return ReplicationMode::Unknown,
+            Some((_, (BucketState::Deleted, _))) => return ReplicationMode::Nobody,
+            Some((id, (BucketState::Active | BucketState::Deleting, epoch))) => (id, *epoch),
+        };
+        let cached = self.names.get(&id).and_then(|name| self.buckets.get(name));
+        let is_strong = cached.is_some_and(|cached| cached.row.level == Level::Strong);
+        match table == TableId::Registers || is_strong {
+            true => ReplicationMode::Rounds(era_of(epoch)),
+            false => ReplicationMode::Stamps(era_of(epoch)),
+        }
+    }
+}
+
+impl Guard for RegistryCache {
+    /// Rejects new writes to a bucket that is being deleted, and writes that started before their
+    /// bucket changed. A deleted bucket accepts no new data at all.
+    fn judge(&self, incoming: &IncomingWrite<'_>) -> Result<Verdict, ReplicationError> {
+        if incoming.row.table == TableId::Extents || incoming.row.table.is_full_copy() {
+            return Ok(Verdict::Take);
+        }
+        let tables = self.tables.read();
+        let cached =
+            bucket_of(&incoming.row.routing).and_then(|bucket| tables.states.get(&bucket).copied());
+        let uses_paxos = || {
+            let regime = tables.regime(incoming.row.table, &incoming.row.routing);
+            matches!(regime, ReplicationMode::Unknown | ReplicationMode::Rounds(_))
+        };
+        match (cached, incoming.purpose) {
+            // Repair delivers earlier writes to every replica, even to one that does not know the
+            // bucket yet.
+            (
+                None | Some((BucketState::Active | BucketState::Deleting, _)),
+                WritePurpose::Repair | WritePurpose::Exchange { .. },
+            ) => Ok(Verdict::Take),
+            // Replicas must also converge on the tombstones of a deleted bucket, so that those can
+            // be purged. Hints for the bucket are obsolete.
+            (Some((BucketState::Deleted, _)), WritePurpose::Exchange { .. }) => Ok(Verdict::Take),
+            (Some((BucketState::Deleted, _)), WritePurpose::Repair) => Ok(Verdict::Outlived),
+            // A round that only re-commits the current value adds no new data, so it is safe
+            // regardless of bucket changes.
+            (
+                None | Some((BucketState::Active | BucketState::Deleting, _)),
+                WritePurpose::Round { .. },
+            ) if incoming.is_rewritten && uses_paxos() => Ok(Verdict::Take),
+            // The coordinator of this round does not know yet that the bucket is no longer
+            // `strong`.
+            (Some((_, epoch)), WritePurpose::Round { .. })
+                if incoming.bucket_epoch.is_some_and(|write_epoch| write_epoch <= epoch)
+                    && !uses_paxos() =>
+            {
+                Err(ReplicationError::StaleBucket)
+            }
+            (Some((BucketState::Active, epoch)), _)
+                if incoming.bucket_epoch.is_none_or(|write_epoch| write_epoch >= epoch) =>
+            {
+                Ok(Verdict::Take)
+            }
+            _ if is_planted(Mutation::IgnoreEpochs) => Ok(Verdict::Take),
+            _ => Err(ReplicationError::StaleBucket),
+        }
+    }
+
+    fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
+        self.tables.read().regime(table, routing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::{CredentialRow, OwnerId, Quota, RegistryCache, SecretBox};
+    use crate::codec::encode_format;
+    use crate::env::{OsEntropy, UnixMillis};
+    use crate::replication::{TableId, Version};
+
+    #[test]
+    fn recreated_credential_does_not_represent_its_former_owner() {
+        let cache = RegistryCache::new(SecretBox::new(b"one secret").unwrap());
+        let (former, next) = (OwnerId("former".to_owned()), OwnerId("next".to_owned()));
+        let first = CredentialRow {
+            version: Version::unminted(),
+            access_key_id: "QK1".to_owned(),
+            sealed_secret: cache.secrets().seal("QK1", "hush", &OsEntropy::new()).unwrap(),
+            owner: former.clone(),
+            name: "app".to_owned(),
+            created: UnixMillis(1),
+            deleted: false,
+            quota: Quota::default(),
+        };
+        let deleted = CredentialRow { deleted: true, ..first.clone() };
+        let recreated = CredentialRow { owner: next.clone(), ..first.clone() };
+
+        for row in [first, deleted, recreated] {
+            cache.apply(TableId::Credentials, &Bytes::from(encode_format(&row).unwrap()));
+        }
+
+        assert!(cache.credential_of(&former).is_none());
+        assert_eq!(cache.credential_of(&next).unwrap().access_key_id, "QK1");
+    }
+
+    #[test]
+    fn credential_encrypted_with_another_secret_is_listed_but_unusable() {
+        let before = SecretBox::new(b"one secret").unwrap();
+        let cache = RegistryCache::new(SecretBox::new(b"another secret").unwrap());
+        let row = CredentialRow {
+            version: Version::unminted(),
+            access_key_id: "QK1".to_owned(),
+            sealed_secret: before.seal("QK1", "hush", &OsEntropy::new()).unwrap(),
+            owner: OwnerId("owner".to_owned()),
+            name: "app".to_owned(),
+            created: UnixMillis(1),
+            deleted: false,
+            quota: Quota::default(),
+        };
+        let apply = |row: &CredentialRow| {
+            cache.apply(TableId::Credentials, &Bytes::from(encode_format(row).unwrap()));
+        };
+
+        apply(&row);
+        assert_eq!(cache.undecryptable_ids(), ["QK1"]);
+        assert!(cache.is_locked());
+        assert!(cache.credential("QK1").is_none() && cache.credentials().is_empty());
+        assert!(
+            cache.credential_row("QK1").is_some(),
+            "the row must still exist so that it can be deleted"
+        );
+
+        apply(&CredentialRow { deleted: true, ..row });
+        assert!(cache.undecryptable_ids().is_empty() && !cache.is_locked());
+    }
+}

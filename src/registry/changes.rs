@@ -1,0 +1,375 @@
+//! Routing of bucket and credential changes to the member that coordinates them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use crate::codec::{decode_message, encode_message};
+use crate::env::deadline_in;
+use crate::net::{HandlerError, Message, ServiceId};
+use crate::replication::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
+use crate::types::{BucketId, NodeId};
+
+use super::buckets::CreateBucket;
+use super::error::RegistryError;
+use super::exchange::{FullTable, TableRows};
+use super::lock_rule::LockRule;
+use super::records::{BucketName, MAX_REPLICATION_FACTOR, Versioning};
+use super::secret_rotation::SecretState;
+use super::service::Registry;
+use super::settings::{Quota, SettingsChange};
+
+/// RPC service for registry requests. The catalog's requests about objects use the same service.
+pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
+
+/// Timeout for a response from a peer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of attempts for a change that conflicts with concurrent changes.
+const MAX_ATTEMPTS: usize = 8;
+
+/// Registry request from one node to another.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum RegistryRequest {
+    CreateBucket(CreateBucket),
+    // Each change carries the bucket ID, so that it is never applied to a new bucket with the same
+    // name.
+    SetBucket {
+        name: BucketName,
+        id: BucketId,
+        level: Level,
+    },
+    SetVersioning {
+        name: BucketName,
+        id: BucketId,
+        versioning: Versioning,
+    },
+    SetLock {
+        name: BucketName,
+        id: BucketId,
+        rule: LockRule,
+    },
+    ChangeSettings {
+        name: BucketName,
+        id: BucketId,
+        change: SettingsChange,
+    },
+    DeleteBucket {
+        name: BucketName,
+        id: BucketId,
+    },
+    CreateCredential {
+        name: String,
+        given: Option<(String, String)>,
+    },
+    DeleteCredential {
+        access_key_id: String,
+    },
+    SetQuota {
+        access_key_id: String,
+        quota: Quota,
+    },
+    /// Replaces the secret of an existing credential.
+    SetSecret {
+        access_key_id: String,
+        secret: String,
+    },
+    /// Ensures that a root credential with this ID and secret exists.
+    KeepRoot {
+        access_key_id: String,
+        secret: String,
+    },
+    /// Reports the fingerprints of the node's cluster secrets, and the rows that depend on them.
+    SecretState,
+    Digest {
+        table: TableId,
+    },
+    /// Returns the rows after this sort key, up to the size limit of one message.
+    Rows {
+        table: TableId,
+        after: Bytes,
+    },
+    /// Returns the row with this sort key.
+    Row {
+        table: TableId,
+        sort: String,
+    },
+}
+
+impl RegistryRequest {
+    /// Returns the table and sort key of the row that this request changes, or `None` if it may
+    /// change several rows.
+    fn changed_row(&self, reply: &RegistryReply) -> Option<(TableId, String)> {
+        match (self, reply) {
+            (
+                Self::CreateBucket(CreateBucket { name, .. })
+                | Self::SetBucket { name, .. }
+                | Self::SetVersioning { name, .. }
+                | Self::SetLock { name, .. }
+                | Self::ChangeSettings { name, .. }
+                | Self::DeleteBucket { name, .. },
+                _,
+            ) => Some((TableId::Buckets, name.to_string())),
+            (Self::CreateCredential { .. }, RegistryReply::Credential { access_key_id })
+            | (
+                Self::DeleteCredential { access_key_id }
+                | Self::SetQuota { access_key_id, .. }
+                | Self::SetSecret { access_key_id, .. },
+                _,
+            ) => Some((TableId::Credentials, access_key_id.clone())),
+            _ => None,
+        }
+    }
+}
+
+/// Response to a [`RegistryRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum RegistryReply {
+    Done,
+    /// Access key ID of a new credential. The caller reads the secret from its own replica.
+    Credential {
+        access_key_id: String,
+    },
+    Digest {
+        #[serde(with = "serde_bytes")]
+        digest: Vec<u8>,
+    },
+    Rows {
+        rows: TableRows,
+    },
+    SecretState {
+        state: SecretState,
+    },
+    Failed {
+        error: RegistryError,
+    },
+}
+
+/// Sends a registry or catalog request to `peer` and returns its response.
+pub(crate) async fn call_peer<A: DeserializeOwned>(
+    coordinator: &Coordinator,
+    peer: NodeId,
+    request: &(impl Serialize + Sync),
+) -> Result<A, RegistryError> {
+    call_peer_with_timeout(coordinator, peer, request, RESPONSE_TIMEOUT).await
+}
+
+async fn call_peer_with_timeout<A: DeserializeOwned>(
+    coordinator: &Coordinator,
+    peer: NodeId,
+    request: &(impl Serialize + Sync),
+    timeout: Duration,
+) -> Result<A, RegistryError> {
+    let request = Message::from(encode_message(request)?);
+    let deadline = deadline_in(&*coordinator.site().clock, timeout);
+    let result = coordinator.transport().call(peer, REGISTRY_SERVICE, request, deadline).await;
+    let response = result.map_err(|error| RegistryError::Unavailable {
+        outcome: if error.certainly_not_done() { Outcome::None } else { Outcome::Unknown },
+        reason: format!("{}: {error}", coordinator.peers().name_of(peer)),
+    })?;
+    Ok(decode_message(&response.body)?)
+}
+
+impl Registry {
+    /// Applies a change locally if this node is the change coordinator, and otherwise forwards it
+    /// to the coordinator.
+    pub(super) async fn change(
+        &self,
+        request: RegistryRequest,
+    ) -> Result<RegistryReply, RegistryError> {
+        let change_coordinator = self.change_coordinator()?;
+        let forwarded = match change_coordinator == self.coordinator.site().node {
+            true => None,
+            false => {
+                // The coordinator may have to wait out members that miss the change.
+                let timeout =
+                    RESPONSE_TIMEOUT + max_registry_staleness(usize::from(MAX_REPLICATION_FACTOR));
+                Some(
+                    call_peer_with_timeout(
+                        &self.coordinator,
+                        change_coordinator,
+                        &request,
+                        timeout,
+                    )
+                    .await,
+                )
+            }
+        };
+        let reply = match forwarded {
+            // Any member may coordinate a change, so this node takes over if the request certainly
+            // had no effect.
+            None | Some(Err(RegistryError::Unavailable { outcome: Outcome::None, .. })) => {
+                self.apply_detached(request).await
+            }
+            Some(result) => {
+                let reply = result?;
+                // The coordinator may consider this node down and skip it. This node fetches the
+                // change so that its client can see it.
+                if let Err(error) =
+                    self.fetch_change(change_coordinator, request.changed_row(&reply)).await
+                {
+                    tracing::debug!(%change_coordinator, %error, "failed to fetch a committed registry change");
+                }
+                reply
+            }
+        };
+        match reply {
+            RegistryReply::Failed { error } => Err(error),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Fetches and merges the row that `change_coordinator` changed. Falls back to a full exchange if that
+    /// node's release cannot serve a single row.
+    async fn fetch_change(
+        &self,
+        change_coordinator: NodeId,
+        row: Option<(TableId, String)>,
+    ) -> Result<bool, RegistryError> {
+        if let Some((table, sort)) = row
+            && let Ok(true) = self.exchange_row(change_coordinator, table, sort).await
+        {
+            return Ok(true);
+        }
+        self.exchange_all(change_coordinator).await
+    }
+
+    /// Applies a change in a detached task, so that a client that disconnects cannot leave a bucket
+    /// half deleted.
+    async fn apply_detached(&self, request: RegistryRequest) -> RegistryReply {
+        let (sender, receiver) = oneshot::channel();
+        let registry = self.clone();
+        let work = async move { drop(sender.send(registry.apply_with_retries(request).await)) };
+        self.coordinator.site().tasks.spawn("catalogue change", work.boxed()).detach();
+        receiver.await.unwrap_or_else(|_| {
+            let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
+            RegistryReply::Failed { error: RegistryError::Unavailable { outcome, reason } }
+        })
+    }
+
+    /// Applies a change, and retries it if a concurrent change wins.
+    async fn apply_with_retries(&self, request: RegistryRequest) -> RegistryReply {
+        for _ in 0..MAX_ATTEMPTS {
+            match self.apply_once(request.clone()).await {
+                Ok(reply) => return reply,
+                Err(RegistryError::Superseded | RegistryError::Overtaken) => {}
+                Err(error) => return RegistryReply::Failed { error },
+            }
+        }
+        // No attempt had any effect, because a deletion that has fenced its bucket waits for the
+        // outcome instead of retrying.
+        let reason =
+            "the change repeatedly conflicted with concurrent changes to the same row".to_owned();
+        let error = RegistryError::Unavailable { outcome: Outcome::None, reason };
+        RegistryReply::Failed { error }
+    }
+
+    async fn apply_once(&self, request: RegistryRequest) -> Result<RegistryReply, RegistryError> {
+        match request {
+            RegistryRequest::CreateBucket(params) => self.apply_create_bucket(params).await?,
+            RegistryRequest::SetBucket { name, id, level } => {
+                self.apply_level(&name, id, level).await?;
+            }
+            RegistryRequest::SetVersioning { name, id, versioning } => {
+                self.apply_versioning(&name, id, versioning).await?;
+            }
+            RegistryRequest::SetLock { name, id, rule } => {
+                self.apply_lock_rule(&name, id, rule).await?;
+            }
+            RegistryRequest::ChangeSettings { name, id, change } => {
+                self.apply_settings(&name, id, change).await?;
+            }
+            RegistryRequest::DeleteBucket { name, id } => {
+                self.apply_delete_bucket(&name, id).await?;
+            }
+            RegistryRequest::CreateCredential { name, given } => {
+                let access_key_id = self.apply_create_credential(name, given).await?;
+                return Ok(RegistryReply::Credential { access_key_id });
+            }
+            RegistryRequest::DeleteCredential { access_key_id } => {
+                self.apply_delete_credential(&access_key_id).await?;
+            }
+            RegistryRequest::SetQuota { access_key_id, quota } => {
+                self.apply_quota(&access_key_id, quota).await?;
+            }
+            RegistryRequest::SetSecret { access_key_id, secret } => {
+                self.apply_secret(&access_key_id, &secret).await?;
+            }
+            RegistryRequest::KeepRoot { access_key_id, secret } => {
+                self.apply_root_credential(access_key_id, secret).await?;
+            }
+            RegistryRequest::SecretState => {
+                return Ok(RegistryReply::SecretState { state: self.secret_state() });
+            }
+            RegistryRequest::Digest { table } => {
+                let digest = self.table_summary(table).await?.digest;
+                return Ok(RegistryReply::Digest { digest: digest.to_le_bytes().to_vec() });
+            }
+            RegistryRequest::Rows { table, after } => {
+                let page = move |contents: FullTable| contents.page(&after);
+                let rows = self.full_table(table, page).await?;
+                return Ok(RegistryReply::Rows { rows });
+            }
+            RegistryRequest::Row { table, sort } => {
+                let rows = self.read_row(table, sort).await?.page(&Bytes::new());
+                return Ok(RegistryReply::Rows { rows });
+            }
+        }
+        Ok(RegistryReply::Done)
+    }
+
+    /// Handles a request from a peer.
+    ///
+    /// # Errors
+    /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
+    pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
+        let request = decode_message::<RegistryRequest>(&request.body)
+            .map_err(|error| HandlerError::Refused(error.to_string()))?;
+        let reply = self.apply_detached(request).await;
+        encode_message(&reply)
+            .map(Message::from)
+            .map_err(|error| HandlerError::Failed(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde::Serialize;
+
+    use super::{BucketName, CreateBucket, Level, RegistryRequest};
+    use crate::codec::encode_message;
+    use crate::registry::settings::BucketSettings;
+    use crate::registry::{ObjectLocking, OwnerId};
+
+    /// The request format that earlier releases understand.
+    #[derive(Serialize)]
+    enum LegacyRequest {
+        CreateBucket {
+            name: BucketName,
+            owner: OwnerId,
+            level: Option<Level>,
+            n: Option<u8>,
+            locking: ObjectLocking,
+            settings: Arc<BucketSettings>,
+        },
+    }
+
+    #[test]
+    fn create_bucket_request_keeps_its_wire_format() {
+        let (name, owner): (BucketName, _) = ("photos".parse().unwrap(), OwnerId("ada".into()));
+        let (level, locking) = (Level::Strong, ObjectLocking::On);
+        let settings = Arc::<BucketSettings>::default();
+
+        let params = CreateBucket::new(name.clone(), owner.clone(), level);
+        let request = RegistryRequest::CreateBucket(CreateBucket { locking, ..params });
+
+        let (level, n) = (Some(level), None);
+        let legacy = LegacyRequest::CreateBucket { name, owner, level, n, locking, settings };
+        assert_eq!(encode_message(&request).unwrap(), encode_message(&legacy).unwrap());
+    }
+}

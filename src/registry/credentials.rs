@@ -1,0 +1,278 @@
+//! Management of credentials, which are the pairs of access key ID and secret that sign requests.
+
+use std::sync::Arc;
+
+use crate::env::Entropy;
+use crate::replication::{TableId, Version};
+
+use super::changes::{RegistryReply, RegistryRequest};
+use super::error::RegistryError;
+use super::named_keys::is_key;
+use super::records::{Credential, OwnerId};
+use super::replicated_tables::{FullyReplicated, Propagation};
+use super::root::ROOT_OWNER_ID;
+use super::rows::CredentialRow;
+use super::service::Registry;
+use super::settings::Quota;
+
+/// Minimum length of a user-supplied access key ID.
+const MIN_ACCESS_KEY_ID_LEN: usize = 3;
+/// Maximum length of a user-supplied access key ID.
+const MAX_ACCESS_KEY_ID_LEN: usize = 128;
+/// Minimum length, in characters, of a user-supplied secret.
+const MIN_SECRET_LEN: usize = 8;
+
+impl Registry {
+    /// Creates a credential. The ID and secret are generated unless `supplied` supplies them.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::CredentialExists`] if the ID is in use,
+    /// [`RegistryError::Refused`] if the supplied values are invalid, and
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    pub async fn create_credential(
+        &self,
+        name: &str,
+        supplied: Option<(String, String)>,
+    ) -> Result<Arc<Credential>, RegistryError> {
+        if let Some((access_key_id, secret)) = &supplied {
+            if self.credential(access_key_id).is_some() {
+                return Err(RegistryError::CredentialExists);
+            }
+            check_credential(access_key_id, secret)?;
+        }
+        let request = RegistryRequest::CreateCredential { name: name.to_owned(), given: supplied };
+        match self.change(request).await? {
+            RegistryReply::Credential { access_key_id } => {
+                self.credential(&access_key_id).ok_or(RegistryError::NoSuchCredential)
+            }
+            other => {
+                Err(RegistryError::Internal { reason: format!("unexpected response {other:?}") })
+            }
+        }
+    }
+
+    pub(super) async fn apply_create_credential(
+        &self,
+        name: String,
+        supplied: Option<(String, String)>,
+    ) -> Result<String, RegistryError> {
+        let (access_key_id, secret) =
+            supplied.unwrap_or_else(|| generate_credential(&*self.coordinator.site().entropy));
+        let _row_lock = self.lock_row(TableId::Credentials, &access_key_id).await;
+        let existing = self.copy.credential_row(&access_key_id);
+        if existing.as_ref().is_some_and(|existing| !existing.deleted) {
+            return Err(RegistryError::CredentialExists);
+        }
+        let row = CredentialRow { name, ..self.new_credential(&access_key_id, &secret)? };
+        self.replace(existing.as_ref(), &row, Propagation::Quorum).await?;
+        Ok(access_key_id)
+    }
+
+    /// Builds the row for an unnamed credential with a new, unique owner ID.
+    pub(super) fn new_credential(
+        &self,
+        access_key_id: &str,
+        secret: &str,
+    ) -> Result<CredentialRow, RegistryError> {
+        let context = self.coordinator.site();
+        let sealed = self.copy.secrets().encrypt_with(
+            self.active_secret(),
+            access_key_id,
+            secret,
+            &*context.entropy,
+        );
+        let sealed_secret =
+            sealed.map_err(|error| RegistryError::Internal { reason: error.to_string() })?;
+        let [first, second] = [(); 2].map(|()| hex::encode(context.entropy.next_id()));
+        Ok(CredentialRow {
+            version: Version::unminted(),
+            access_key_id: access_key_id.to_owned(),
+            sealed_secret,
+            owner: OwnerId(first + &second),
+            name: String::new(),
+            created: context.clock.wall(),
+            deleted: false,
+            quota: Quota::default(),
+        })
+    }
+
+    /// Generates a new secret for a credential and returns the updated credential. Members that are
+    /// down accept the old secret until they learn of the change.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist,
+    /// [`RegistryError::Refused`] for the root credential, and [`RegistryError::Unavailable`] if
+    /// the metadata voters have no quorum.
+    pub async fn rotate_secret(&self, existing: &Credential) -> Result<Credential, RegistryError> {
+        if existing.owner.0 == ROOT_OWNER_ID {
+            let reason = "cannot rotate the root credential, because its secret is set whenever \
+                          a node starts; change QUORATE_ROOT_SECRET_ACCESS_KEY instead";
+            return Err(RegistryError::Refused { reason: reason.to_owned() });
+        }
+        let (_, secret) = generate_credential(&*self.coordinator.site().entropy);
+        let rotated = Credential { secret_access_key: secret.clone(), ..existing.clone() };
+        let access_key_id = existing.access_key_id.clone();
+        self.change(RegistryRequest::SetSecret { access_key_id, secret }).await?;
+        Ok(rotated)
+    }
+
+    pub(super) async fn apply_secret(
+        &self,
+        access_key_id: &str,
+        secret: &str,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
+        let existing = self.copy.credential_row(access_key_id);
+        let existing = existing.filter(|row| !row.deleted && !is_key(access_key_id));
+        let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
+        let sealed_secret = self.new_credential(access_key_id, secret)?.sealed_secret;
+        let row = CredentialRow { sealed_secret, ..existing.clone() };
+        self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
+    }
+
+    /// Sets the combined quota for all buckets of a credential's owner.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist. Returns
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum, or if a member's
+    /// release does not support quotas.
+    pub async fn set_quota(&self, access_key_id: &str, quota: Quota) -> Result<(), RegistryError> {
+        // Removing a quota is safe with members of any release.
+        if !quota.is_none() {
+            self.require_setting_support()?;
+        }
+        let access_key_id = access_key_id.to_owned();
+        self.change(RegistryRequest::SetQuota { access_key_id, quota }).await.map(drop)
+    }
+
+    pub(super) async fn apply_quota(
+        &self,
+        access_key_id: &str,
+        quota: Quota,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
+        let existing = self.copy.credential_row(access_key_id).filter(|row| !row.deleted);
+        let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
+        let row = CredentialRow { quota, ..existing.clone() };
+        self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
+    }
+
+    /// Deletes a credential. Members that are down accept it until they learn of the deletion.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
+        match is_key(access_key_id) {
+            true => Err(RegistryError::NoSuchCredential),
+            false => self.delete_credential_row(access_key_id).await,
+        }
+    }
+
+    /// Deletes any row of the credentials table, including the rows of named keys.
+    pub(super) async fn delete_credential_row(&self, id: &str) -> Result<(), RegistryError> {
+        let access_key_id = id.to_owned();
+        self.change(RegistryRequest::DeleteCredential { access_key_id }).await.map(drop)
+    }
+
+    pub(super) async fn apply_delete_credential(
+        &self,
+        access_key_id: &str,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
+        let row = self.copy.credential_row(access_key_id).filter(|row| !row.deleted);
+        let row = row.ok_or(RegistryError::NoSuchCredential)?;
+        self.replace(Some(&row), &row.to_tombstone(), Propagation::Quorum).await.map(drop)
+    }
+}
+
+/// Generates a 20-character access key ID and a 40-character secret, the lengths that S3 clients
+/// expect. Both are alphanumeric, so a command line cannot mistake them for flags.
+fn generate_credential(entropy: &dyn Entropy) -> (String, String) {
+    const ID: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+    const SECRET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+    let random_string = |alphabet: &[u8], count: usize| -> String {
+        let bound = alphabet.len() as u64;
+        (0..count)
+            .filter_map(|_| alphabet.get(usize::try_from(entropy.below(bound)).ok()?))
+            .map(|&byte| char::from(byte))
+            .collect()
+    };
+    (format!("QK{}", random_string(ID, 18)), random_string(SECRET, 40))
+}
+
+/// Validates a user-supplied access key ID and secret.
+///
+/// The minimum lengths reject the empty values of unset shell variables, which anyone could sign
+/// with. An access key ID must also be usable in the URL path that deletes it.
+///
+/// # Errors
+/// Returns [`RegistryError::Refused`] with the rule that was violated.
+pub fn check_credential(access_key_id: &str, secret: &str) -> Result<(), RegistryError> {
+    let is_allowed =
+        |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b',' | b'=' | b':');
+    let has_length = (MIN_ACCESS_KEY_ID_LEN..=MAX_ACCESS_KEY_ID_LEN).contains(&access_key_id.len());
+    if !has_length || !access_key_id.bytes().all(is_allowed) {
+        let reason = format!(
+            "an access key ID must have {MIN_ACCESS_KEY_ID_LEN} to {MAX_ACCESS_KEY_ID_LEN} printable \
+             ASCII characters and must not contain whitespace, '/', ',', '=' or ':'"
+        );
+        return Err(RegistryError::Refused { reason });
+    }
+    if secret.chars().count() < MIN_SECRET_LEN {
+        let reason = format!("a secret access key must have at least {MIN_SECRET_LEN} characters");
+        return Err(RegistryError::Refused { reason });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{RegistryError, check_credential, generate_credential};
+    use crate::env::OsEntropy;
+
+    #[test]
+    fn generated_credentials_are_alphanumeric() {
+        let entropy = OsEntropy::new();
+
+        for _ in 0..50 {
+            let (id, secret) = generate_credential(&entropy);
+            assert_eq!((id.len(), secret.len()), (20, 40));
+            assert!((id + &secret).bytes().all(|byte| byte.is_ascii_alphanumeric()), "{secret}");
+        }
+    }
+
+    #[test]
+    fn empty_or_malformed_credentials_are_rejected() {
+        let long = "a".repeat(129);
+        let invalid = [
+            ("", ""),
+            ("", "long enough"),
+            ("QKAPP", ""),
+            ("QKAPP", "7 chars"),
+            ("..", "long enough"),
+            ("a/b", "long enough"),
+            ("a key", "long enough"),
+            ("team:app", "long enough"),
+            (long.as_str(), "long enough"),
+        ];
+
+        for (id, secret) in invalid {
+            let result = check_credential(id, secret);
+            assert!(matches!(result, Err(RegistryError::Refused { .. })), "{id:?} {secret:?}");
+        }
+    }
+
+    #[test]
+    fn credentials_from_other_stores_are_accepted() {
+        for id in [
+            "QKAPP",
+            "AKIAIOSFODNN7EXAMPLE",
+            "0555b35654ad1656d804",
+            "some_app-1.prod",
+            "app@example.org",
+        ] {
+            assert!(check_credential(id, "minioadmin").is_ok(), "{id}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Bucket deletion. A bucket is first fenced, then checked for emptiness, and only then deleted.
+//! The check sees every write acknowledged before the fence, and no write is acknowledged after the
+//! fence.
+//!
+//! # Failure handling
+//! - *The deleting member fails after the fence.* That member finishes the deletion when it
+//!   returns, or the change coordinator finishes it instead. If the bucket turns out not to be
+//!   empty, it is reactivated.
+//! - *Another member takes over a deletion that is still in progress.* The member that started the
+//!   deletion waits for its outcome.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::FutureExt;
+
+use crate::env::{NextStep, Step, Worker, deadline_in, probe};
+use crate::membership::Liveness;
+use crate::replication::{Level, Outcome, ReplicationError, TableId};
+use crate::types::{BucketId, NodeId};
+
+use super::buckets::CHANGE_POLL_INTERVAL;
+use super::changes::RegistryRequest;
+use super::error::RegistryError;
+use super::records::{BucketName, BucketRecord};
+use super::replicated_tables::{FullyReplicated, Propagation};
+use super::rows::{BucketRow, BucketState};
+use super::service::Registry;
+
+/// Interval between scans for interrupted deletions.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Access to the contents of buckets. This is a trait because objects are stored by a higher layer.
+#[async_trait]
+pub trait EmptinessCheck: Send + Sync {
+    /// Returns whether a bucket has no keys, according to a read at `level`.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    async fn is_empty(&self, bucket: &BucketRecord, level: Level)
+    -> Result<bool, ReplicationError>;
+}
+
+impl Registry {
+    /// Deletes an empty bucket.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::BucketNotEmpty`] or [`RegistryError::NoSuchBucket`]. Returns
+    /// [`RegistryError::Unavailable`] if too many members are down. All members must be up if the
+    /// bucket has a sloppy level, or had one and its replicas have not been verified since.
+    pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
+        let (name, id) = (bucket.name.clone(), bucket.id);
+        self.change(RegistryRequest::DeleteBucket { name, id }).await.map(drop)
+    }
+
+    pub(super) async fn apply_delete_bucket(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+    ) -> Result<(), RegistryError> {
+        self.delete_bucket_if(name, |row| row.id == id && row.state != BucketState::Deleted).await
+    }
+
+    /// Takes the row lock and deletes the named bucket, provided that its row then satisfies
+    /// `predicate`.
+    async fn delete_bucket_if(
+        &self,
+        name: &BucketName,
+        predicate: impl FnOnce(&BucketRow) -> bool + Send,
+    ) -> Result<(), RegistryError> {
+        let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
+        let row = self.copy.bucket_row(name.as_str()).filter(predicate);
+        let row = row.ok_or(RegistryError::NoSuchBucket)?;
+        // The epoch is incremented, because an earlier Paxos round could otherwise still commit a
+        // value that only one replica had accepted.
+        let epoch = row.epoch.saturating_add(1);
+        let deleting = BucketRow { state: BucketState::Deleting, epoch, ..row.clone() };
+        self.replace(Some(&row), &deleting, Propagation::fence(&row)).await?;
+        probe::crash_point("bucket fenced, not yet deleted");
+        // Another member may have started its own deletion since. This deletion continues only if
+        // its own fence is still in place.
+        let fenced = self.copy.bucket_row(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;
+        let is_own = (fenced.id, fenced.epoch) == (row.id, epoch);
+        if fenced.state != BucketState::Deleting || !is_own {
+            drop(row_lock);
+            return self.wait_for_other_deleter(name, row.id).await;
+        }
+        // The fence is now durable. If this deletion is interrupted, `finish_deletions` completes
+        // it.
+        let empty = self.is_empty(&row).await;
+        let final_row = match empty {
+            Ok(true) => fenced.to_tombstone(),
+            _ => BucketRow { state: BucketState::Active, ..fenced.clone() },
+        };
+        match self.replace(Some(&fenced), &final_row, Propagation::Quorum).await {
+            Ok(_) => {}
+            Err(RegistryError::Superseded) => {
+                drop(row_lock);
+                return self.wait_for_other_deleter(name, row.id).await;
+            }
+            Err(error) => return Err(error.with_unknown_outcome()),
+        }
+        match empty? {
+            true => Ok(()),
+            false => Err(RegistryError::BucketNotEmpty),
+        }
+    }
+
+    async fn is_empty(&self, row: &BucketRow) -> Result<bool, RegistryError> {
+        let mut level = row.level;
+        if row.may_be_under_replicated() {
+            // At a sloppy level, any node may have acknowledged a write, and the other replicas may
+            // not have it yet.
+            level = Level::All;
+            self.require_no_hints().await?;
+        }
+        Ok(self.contents.is_empty(&row.record(), level).await?)
+    }
+
+    /// Fails unless every member confirms that it holds no hinted rows. Such rows may belong to the
+    /// bucket, and a scan of the replicas would not see them.
+    pub(super) async fn require_no_hints(&self) -> Result<(), RegistryError> {
+        for member in self.coordinator.layout()?.members() {
+            let hints = self.coordinator.kept_by(member.node).await;
+            let has_no_hints =
+                hints.is_some_and(|hints| hints.values().all(|stats| stats.rows == 0));
+            if !has_no_hints {
+                return Err(RegistryError::Unavailable {
+                    outcome: Outcome::None,
+                    reason: format!(
+                        "node {} has pending hinted handoffs or did not respond; retry when \
+                         'quorate hints' shows none",
+                        self.coordinator.peers().name_of(member.node)
+                    ),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the outcome of a deletion that this node started and another member took over.
+    /// That member either considered this node down or received its own request to delete the
+    /// bucket.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Superseded`] if the bucket was reactivated, in which case this
+    /// attempt had no lasting effect. Returns [`RegistryError::Unavailable`] on timeout, in which
+    /// case the bucket may still be deleted later.
+    async fn wait_for_other_deleter(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+    ) -> Result<(), RegistryError> {
+        let clock = &self.coordinator.site().clock;
+        let deadline = deadline_in(&**clock, self.coordinator.patience().answer);
+        loop {
+            let row = self.copy.bucket_row(name.as_str()).filter(|row| row.id == id);
+            match row.map(|row| row.state) {
+                None | Some(BucketState::Deleted) => return Ok(()),
+                Some(BucketState::Active) => return Err(RegistryError::Superseded),
+                Some(BucketState::Deleting) if clock.monotonic() < deadline => {
+                    clock.sleep(CHANGE_POLL_INTERVAL).await;
+                }
+                Some(BucketState::Deleting) => {
+                    return Err(RegistryError::Unavailable {
+                        outcome: Outcome::Unknown,
+                        reason: "another member is still completing the deletion of the bucket"
+                            .to_owned(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Completes any interrupted deletion of the named bucket. Afterwards, either the name is free
+    /// or the bucket is active again.
+    pub(super) async fn finish_pending_deletion(
+        &self,
+        name: &BucketName,
+    ) -> Result<(), RegistryError> {
+        let row = self.copy.bucket_row(name.as_str());
+        if row.is_none_or(|row| row.state != BucketState::Deleting) {
+            return Ok(());
+        }
+        self.resume_deletion(name).await.map_err(|error| {
+            tracing::debug!(bucket = %name, %error, "failed to complete an earlier deletion");
+            RegistryError::BucketChanging
+        })
+    }
+
+    /// Resumes an interrupted deletion, which either deletes or reactivates the bucket.
+    async fn resume_deletion(&self, name: &BucketName) -> Result<(), RegistryError> {
+        match self.delete_bucket_if(name, |row| row.state == BucketState::Deleting).await {
+            Err(RegistryError::BucketNotEmpty | RegistryError::NoSuchBucket) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the worker that completes interrupted deletions. It is a separate worker because an
+    /// emptiness check can take a long time.
+    pub(super) fn deletion_recovery_worker(&self) -> Worker {
+        let step: Step<(Self, BTreeSet<BucketName>)> = |(registry, pending)| {
+            async move {
+                *pending = registry.finish_deletions(pending).await;
+                Some(NextStep::after(RECOVERY_INTERVAL))
+            }
+            .boxed()
+        };
+        let state = (self.clone(), BTreeSet::new());
+        Worker::new("bucket deletions", NextStep::after(RECOVERY_INTERVAL), state, step)
+    }
+
+    /// Completes deletions that were interrupted, for example by a crash.
+    ///
+    /// Each member completes its own deletions. The change coordinator also completes those of
+    /// members that are down or whose disk failed. A deletion is resumed only if the previous scan
+    /// also found it, as recorded in `pending`. Returns the deletions that this scan found.
+    async fn finish_deletions(&self, pending: &BTreeSet<BucketName>) -> BTreeSet<BucketName> {
+        let mut found = BTreeSet::new();
+        if !self.is_writable() {
+            return found;
+        }
+        let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
+        let is_coordinator = self.change_coordinator().is_ok_and(|node| node == me);
+        let is_unavailable = |origin: NodeId| {
+            is_coordinator
+                && (peers.liveness(origin) == Liveness::Down || !peers.takes_writes(origin))
+        };
+        for name in self.copy.bucket_names_where(|row| row.state == BucketState::Deleting) {
+            let origin = self.copy.bucket_row(name.as_str()).map(|row| row.version.origin().node);
+            if !origin.is_some_and(|origin| origin == me || is_unavailable(origin)) {
+                continue;
+            }
+            found.insert(name.clone());
+            // Waiting for a second scan avoids needless takeovers: a node that just started may not
+            // know yet which peers are up, and a peer may be briefly unresponsive. Deletions in
+            // progress are skipped so that they do not delay the others.
+            if !pending.contains(&name) || self.is_changing(TableId::Buckets, name.as_str()) {
+                continue;
+            }
+            if let Err(error) = self.resume_deletion(&name).await {
+                tracing::warn!(bucket = %name, %error, "failed to resume a bucket deletion");
+            }
+        }
+        found
+    }
+}

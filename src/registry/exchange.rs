@@ -1,0 +1,403 @@
+//! Anti-entropy for the fully replicated tables. It delivers changes to members that missed them,
+//! and completes changes whose coordinator failed.
+//!
+//! Every two seconds, each member compares its tables with those of one peer. Members also exchange
+//! accepted Paxos values, so that a committed change is not lost with the only member that knew of
+//! it. A member acts only on values that are known to be committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::causality::HybridTime;
+use crate::codec::murmur128;
+use crate::env::{NextStep, Step, Worker, blocking, probe};
+use crate::membership::Liveness;
+use crate::replication::{
+    Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
+    UndecidedRows, WritePurpose,
+};
+use crate::ring::Partition;
+use crate::store::{FamilyVersion, StoreError};
+use crate::types::NodeId;
+
+use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::error::RegistryError;
+use super::replicated_tables::{TABLES, full_copy_write, paxos_read, tables_in};
+use super::service::Registry;
+
+/// Interval between exchanges with a peer.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between exchanges until this node has caught up for the first time.
+const INITIAL_EXCHANGE_INTERVAL: Duration = Duration::from_millis(100);
+/// Target size in bytes of the rows in one message. It is well below the message size limit.
+const MAX_PAGE_BYTES: usize = 1 << 20;
+
+/// Page of rows from a fully replicated table, ordered by sort key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct TableRows {
+    pub(super) rows: Vec<(Bytes, Bytes)>,
+    /// Rows in this page that are not known to be committed.
+    #[serde(default, skip_serializing_if = "UndecidedRows::is_empty")]
+    pub(super) undecided: UndecidedRows,
+}
+
+/// One member's complete replica of a fully replicated table.
+pub(super) struct FullTable(TableSnapshot);
+
+impl FullTable {
+    /// Returns a digest of all rows and their commit states.
+    fn digest(&self) -> u128 {
+        let rows = self.0.rows.iter().map(|(sort, record)| [&sort[..], &[0], &record[..]].concat());
+        let uncommitted = self.0.undecided.iter();
+        let uncommitted =
+            uncommitted.map(|(sort, committed)| [&sort[..], &[1], &committed[..]].concat());
+        // Addition makes the digest independent of the row order.
+        rows.chain(uncommitted).map(|bytes| murmur128(&bytes)).fold(0, u128::wrapping_add)
+    }
+
+    /// Returns the rows after `after` that fit in one message. The page is empty only if no rows
+    /// remain.
+    pub(super) fn page(mut self, after: &Bytes) -> TableRows {
+        let mut bytes = 0;
+        let mut page = TableRows::default();
+        let rows = self.0.rows.into_iter().filter(|(sort, _)| after.is_empty() || sort > after);
+        for (sort, record) in rows {
+            if bytes >= MAX_PAGE_BYTES {
+                break;
+            }
+            bytes += sort.len() + record.len();
+            if let Some(committed) = self.0.undecided.remove(&sort) {
+                bytes += committed.len();
+                page.undecided.insert(sort.clone(), committed);
+            }
+            page.rows.push((sort, record));
+        }
+        page
+    }
+
+    /// Returns whether this table already has a peer's row, with the same commit state.
+    fn has(&self, (sort, record): &(Bytes, Bytes), theirs: &UndecidedRows) -> bool {
+        self.0.rows.get(sort) == Some(record) && self.0.undecided.get(sort) == theirs.get(sort)
+    }
+}
+
+/// Cached summary of a table, which lets members compare the table without rereading it until it
+/// changes.
+#[derive(Clone, Debug)]
+pub(super) struct TableSummary {
+    pub(super) digest: u128,
+    /// Sort keys of the rows that are not known to be committed.
+    undecided: Vec<Bytes>,
+}
+
+/// Summary of each table, with the edition from which it was computed.
+pub(super) type TableSummaries = Mutex<BTreeMap<TableId, (FamilyVersion, TableSummary)>>;
+
+/// State of the exchange worker.
+#[derive(Default)]
+struct ExchangeState {
+    /// Counter that selects peers in round-robin order.
+    peer_index: usize,
+    /// Rows that were still uncommitted at the previous exchange.
+    pending: BTreeSet<(TableId, Bytes)>,
+}
+
+/// Builds the error for a peer that could not read its own replica.
+fn peer_read_error(peers: &dyn PeerView, peer: NodeId) -> RegistryError {
+    let reason = format!("node {} cannot read its replica of the registry", peers.name_of(peer));
+    RegistryError::Unavailable { outcome: Outcome::None, reason }
+}
+
+impl Registry {
+    /// Reads a whole table and applies `view` to it. This runs on a blocking thread, because the
+    /// table has a row for every bucket or credential that ever existed.
+    pub(super) async fn full_table<T: Send + 'static>(
+        &self,
+        table: TableId,
+        view: impl FnOnce(FullTable) -> T + Send + 'static,
+    ) -> Result<T, ReplicationError> {
+        let replica = Arc::clone(self.coordinator.replica());
+        probe::sometimes("a fully replicated table is read in full");
+        let work = move || replica.full_copy(table).map(|rows| view(FullTable(rows)));
+        let result = blocking(&self.coordinator.site().tasks, work).await;
+        result.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+    }
+
+    /// Reads one row of the local replica of a table.
+    pub(super) async fn read_row(
+        &self,
+        table: TableId,
+        sort: String,
+    ) -> Result<FullTable, ReplicationError> {
+        let rows = self.coordinator.replica().rows().clone();
+        let work = move || TableSnapshot::read_one(&rows, table, sort.as_bytes()).map(FullTable);
+        let read = blocking(&self.coordinator.site().tasks, work).await;
+        read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+    }
+
+    /// Returns the current summary of a table.
+    pub(super) async fn table_summary(
+        &self,
+        table: TableId,
+    ) -> Result<TableSummary, ReplicationError> {
+        let edition = self.coordinator.replica().rows().edition(table.family());
+        let cached = self.summaries.lock().get(&table).cloned();
+        if let Some((_, summary)) =
+            cached.filter(|(cached_edition, _)| Some(*cached_edition) == edition)
+        {
+            return Ok(summary);
+        }
+        let summary = self.full_table(table, |local| TableSummary {
+            digest: local.digest(),
+            undecided: local.0.undecided.into_keys().collect(),
+        });
+        let summary = summary.await?;
+        self.summaries.lock().extend(edition.map(|edition| (table, (edition, summary.clone()))));
+        Ok(summary)
+    }
+
+    /// Returns the worker that compares the tables with each peer in turn and merges the
+    /// differences.
+    pub(super) fn exchange_worker(&self) -> Worker {
+        let step: Step<(Self, ExchangeState)> = |(registry, exchange_state)| {
+            async move {
+                registry.exchange_next(exchange_state).await;
+                Some(registry.next_exchange())
+            }
+            .boxed()
+        };
+        let state = (self.clone(), ExchangeState::default());
+        Worker::new("full copy exchange", self.next_exchange(), state, step)
+    }
+
+    fn next_exchange(&self) -> NextStep {
+        NextStep::after(if self.freshness.has_synced() {
+            EXCHANGE_INTERVAL
+        } else {
+            INITIAL_EXCHANGE_INTERVAL
+        })
+    }
+
+    async fn exchange_next(&self, exchange_state: &mut ExchangeState) {
+        let Ok(layout) = self.coordinator.layout() else { return };
+        let context = self.coordinator.site();
+        let me = context.node;
+        let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
+        let is_up = |node: &NodeId| self.coordinator.peers().liveness(*node) == Liveness::Up;
+        let peers: Vec<NodeId> =
+            members.iter().copied().filter(|node| *node != me && is_up(node)).collect();
+        exchange_state.peer_index = exchange_state.peer_index.wrapping_add(1);
+        if let Some(peer) = peers.get(exchange_state.peer_index % peers.len().max(1)) {
+            self.compare_with(*peer).await;
+        }
+        exchange_state.pending =
+            self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
+        if peers.is_empty() && members.len() > 1 {
+            return;
+        }
+        if !self.freshness.has_synced() && !exchange_state.pending.is_empty() {
+            // A bucket that was just created may exist here only as an accepted value, and this
+            // node would reject writes to it.
+            probe::sometimes("a joining node waits until registry changes in flight are committed");
+            return;
+        }
+        let (freshness, now) = (Arc::clone(&self.freshness), context.clock.wall());
+        let voter_set = layout.deciders();
+        let before: Vec<NodeId> =
+            voter_set.shift.before.iter().map(|assignment| assignment.node).collect();
+        // During a change of the voter set, the old voters count, because the new voters may not
+        // have any data yet.
+        let voters = if before.is_empty() { voter_set.nodes } else { before };
+        let result = blocking(&context.tasks, move || freshness.update(&voters, me, now)).await;
+        if let Some(Err(error)) = result {
+            tracing::warn!(%error, "failed to store the time of the last registry sync");
+        }
+    }
+
+    /// Merges all fully replicated tables from `peer`. Returns whether this node now has every row
+    /// that `peer` knew to be committed.
+    pub(super) async fn exchange_all(&self, peer: NodeId) -> Result<bool, RegistryError> {
+        let mut merged = true;
+        for table in tables_in(&*self.coordinator.layout()?) {
+            merged &= self.exchange(peer, table).await?;
+        }
+        Ok(merged)
+    }
+
+    async fn exchange(&self, peer: NodeId, table: TableId) -> Result<bool, RegistryError> {
+        if self.digests_match(peer, table).await? {
+            return Ok(true);
+        }
+        let local = self.full_table(table, |local| local).await?;
+        let (mut after, mut merged) = (Bytes::new(), true);
+        loop {
+            let request = RegistryRequest::Rows { table, after: after.clone() };
+            let reply = call_peer(&self.coordinator, peer, &request).await?;
+            let RegistryReply::Rows { mut rows } = reply else {
+                return Err(peer_read_error(&**self.coordinator.peers(), peer));
+            };
+            let Some((last, _)) = rows.rows.last() else {
+                return Ok(merged);
+            };
+            after = last.clone();
+            // Rows that are already present are skipped, because writing them would still cost an
+            // fsync.
+            rows.rows.retain(|row| !local.has(row, &rows.undecided));
+            merged &= self.merge_rows(peer, table, rows).await?;
+        }
+    }
+
+    /// Works like [`Registry::exchange_all`], but for a single row.
+    pub(super) async fn exchange_row(
+        &self,
+        peer: NodeId,
+        table: TableId,
+        sort: String,
+    ) -> Result<bool, RegistryError> {
+        let request = RegistryRequest::Row { table, sort: sort.clone() };
+        let RegistryReply::Rows { mut rows } = call_peer(&self.coordinator, peer, &request).await?
+        else {
+            return Err(peer_read_error(&**self.coordinator.peers(), peer));
+        };
+        let local = self.read_row(table, sort).await?;
+        rows.rows.retain(|row| !local.has(row, &rows.undecided));
+        self.merge_rows(peer, table, rows).await
+    }
+
+    /// Returns whether `peer` has the same digest for a table.
+    async fn digests_match(&self, peer: NodeId, table: TableId) -> Result<bool, RegistryError> {
+        let local = self.table_summary(table).await?.digest;
+        let reply = call_peer(&self.coordinator, peer, &RegistryRequest::Digest { table }).await?;
+        let RegistryReply::Digest { digest } = reply else {
+            return Err(peer_read_error(&**self.coordinator.peers(), peer));
+        };
+        let digest =
+            digest.try_into().map_err(|_| peer_read_error(&**self.coordinator.peers(), peer))?;
+        Ok(u128::from_le_bytes(digest) == local)
+    }
+
+    async fn merge_rows(
+        &self,
+        peer: NodeId,
+        table: TableId,
+        TableRows { rows, undecided }: TableRows,
+    ) -> Result<bool, RegistryError> {
+        let replica = self.coordinator.replica();
+        let mut merged = true;
+        for (sort, record) in rows {
+            let committed = undecided.get(&sort);
+            let row = RowKey { table, routing: Bytes::new(), sort };
+            let mut decided = Some(&record);
+            if let Some(committed) = committed {
+                decided = Some(committed).filter(|committed| !committed.is_empty());
+                // The row is stored only as an accepted value. If a promise rejects it, a later
+                // Paxos round has seen the value or will see it.
+                let purpose = WritePurpose::Exchange { floor: HybridTime::default() };
+                let write = full_copy_write(&row, purpose, &record);
+                if let Err(error) = replica.write(write).await {
+                    tracing::debug!(%peer, ?table, %error, "failed to store a peer's vote");
+                }
+            }
+            let Some(decided) = decided else { continue };
+            let write = full_copy_write(&row, WritePurpose::Repair, decided);
+            match replica.write(write).await {
+                Ok(_) => {}
+                // A disk failure aborts the exchange, so that this node does not count as
+                // refreshed.
+                Err(error @ ReplicationError::Store(_)) => return Err(error.into()),
+                // A row that cannot be merged must not block the other rows.
+                Err(error) => {
+                    tracing::warn!(%peer, ?table, %error, "failed to merge a registry row");
+                    merged = false;
+                }
+            }
+        }
+        Ok(merged)
+    }
+
+    async fn compare_with(&self, peer: NodeId) {
+        let clock = &self.coordinator.site().clock;
+        let (started, at) = (clock.monotonic(), clock.wall());
+        match self.exchange_all(peer).await {
+            Ok(merged) => {
+                // A row that failed to merge may be exactly the change that this node is missing.
+                if merged {
+                    self.coordinator.note_compared(peer, started);
+                }
+                self.freshness.compared(peer, at);
+            }
+            Err(error) => {
+                tracing::debug!(%peer, %error, "failed to compare the registry with a peer")
+            }
+        }
+    }
+
+    /// Resolves values that this node accepted and that have stayed uncommitted since the previous
+    /// exchange (`pending`), because their coordinator may have failed. Returns the rows that were
+    /// uncommitted at the start of this call.
+    async fn resolve_uncommitted(
+        &self,
+        pending: BTreeSet<(TableId, Bytes)>,
+    ) -> BTreeSet<(TableId, Bytes)> {
+        let mut uncommitted = BTreeSet::new();
+        for table in TABLES {
+            match self.table_summary(table).await {
+                Ok(summary) => {
+                    uncommitted.extend(summary.undecided.into_iter().map(|sort| (table, sort)))
+                }
+                Err(error) => {
+                    tracing::warn!(?table, %error, "failed to read accepted registry values")
+                }
+            }
+        }
+        for (table, sort) in pending.intersection(&uncommitted) {
+            if let Err(error) = self.resolve_row(*table, sort).await {
+                tracing::debug!(?table, %error, "failed to resolve a pending registry change");
+                // Without a quorum, each remaining row would wait for the same timeout.
+                break;
+            }
+        }
+        uncommitted
+    }
+
+    /// Runs a Paxos read to determine the committed value of a row, and stores that value locally.
+    async fn resolve_row(&self, table: TableId, sort: &Bytes) -> Result<(), RegistryError> {
+        let coordinator = &self.coordinator;
+        let row = RowKey { table, routing: Bytes::new(), sort: sort.clone() };
+        let local = coordinator.replica().fetch(&row, Partition(0), ReadDetail::Record).await?;
+        let Some(record) = local.record else { return Ok(()) };
+        let tombstone = coordinator.replica().tombstone_of(table, &record)?;
+        let read_request = paxos_read(coordinator.site(), tombstone);
+        if let Resolution::Read(current) = coordinator.resolve(&row, read_request).await?.resolution
+            && let Some(record) = current.record
+        {
+            probe::sometimes("a member resolves a registry change that it accepted");
+            coordinator
+                .replica()
+                .write(full_copy_write(&row, WritePurpose::Repair, &record))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Merges the buckets and credentials from `peer`, and returns whether both nodes then have
+    /// identical tables.
+    ///
+    /// # Errors
+    /// Returns an error if the peer does not respond or storage fails.
+    pub async fn agrees_with(&self, peer: NodeId) -> Result<bool, RegistryError> {
+        self.exchange_all(peer).await?;
+        for table in tables_in(&*self.coordinator.layout()?) {
+            if !self.digests_match(peer, table).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,122 @@
+//! Staleness tracking for the local replica of the registry.
+//!
+//! The replica is fresh as of the last time at which it held everything that a majority of the
+//! metadata voters held. Only voters count, because other members may be as new to the cluster as
+//! this node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::env::UnixMillis;
+use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
+use crate::types::NodeId;
+
+/// Key under which the freshness time is stored in the node's local metadata.
+const FRESHNESS_KEY: &[u8] = b"full_copies_compared";
+/// Minimum change of the freshness time, in milliseconds, before it is stored again.
+const PERSIST_INTERVAL_MS: u64 = 60_000;
+
+#[derive(Default)]
+struct State {
+    /// Time of the last comparison with each member.
+    compared: BTreeMap<NodeId, UnixMillis>,
+    /// Unix time in milliseconds as of which this node has synced with a majority, or zero if it
+    /// never has.
+    fresh_as_of: u64,
+    stored: u64,
+}
+
+/// Tracker for the staleness of the local replica of the registry.
+pub(super) struct Freshness {
+    meta: Arc<dyn MetaStore>,
+    max_staleness: Duration,
+    state: Mutex<State>,
+}
+
+impl Freshness {
+    /// Loads the stored freshness time.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read.
+    pub(super) fn open(
+        meta: Arc<dyn MetaStore>,
+        max_staleness: Duration,
+    ) -> Result<Arc<Self>, StoreError> {
+        let stored = meta.get(Family::Local, FRESHNESS_KEY)?;
+        let stored = stored
+            .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
+            .unwrap_or_default();
+        let state = State { fresh_as_of: stored, stored, ..State::default() };
+        Ok(Arc::new(Self { meta, max_staleness, state: Mutex::new(state) }))
+    }
+
+    /// Records that the local replica held everything that `peer` held at `now`.
+    pub(super) fn compared(&self, peer: NodeId, now: UnixMillis) {
+        self.state.lock().compared.insert(peer, now);
+    }
+
+    /// Recomputes the time as of which this node has synced with a majority of `voters`, counting
+    /// `me` as synced at `now`. Stores that time periodically, so this call may block.
+    ///
+    /// # Errors
+    /// Returns an error if the time cannot be stored. The new time still applies until the node
+    /// restarts.
+    pub(super) fn update(
+        &self,
+        voters: &[NodeId],
+        me: NodeId,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        let mut state = self.state.lock();
+        state.compared.insert(me, now);
+        let times = voters.iter().filter_map(|member| state.compared.get(member));
+        let mut times: Vec<u64> = times.map(|time| time.0).collect();
+        times.sort_unstable_by(|a, b| b.cmp(a));
+        let Some(&time) = times.get(voters.len() / 2) else { return Ok(()) };
+        state.fresh_as_of = time;
+        if time.abs_diff(state.stored) < PERSIST_INTERVAL_MS {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        batch.put(Family::Local, FRESHNESS_KEY, time.to_le_bytes().to_vec());
+        self.meta.write(&[batch], Durability::Synced)?;
+        state.stored = time;
+        Ok(())
+    }
+
+    /// Returns whether the local replica has ever caught up.
+    pub(super) fn has_synced(&self) -> bool {
+        self.state.lock().fresh_as_of > 0
+    }
+
+    /// Checks whether the local replica is fresh enough at `now` to authorize requests in a cluster
+    /// with `members` members.
+    ///
+    /// # Errors
+    /// Returns a message that explains why the replica is too stale.
+    pub(super) fn check(&self, members: usize, now: UnixMillis) -> Result<(), String> {
+        if members < 2 {
+            return Ok(());
+        }
+        let fresh_as_of = self.state.lock().fresh_as_of;
+        if fresh_as_of == 0 {
+            return Err(
+                "this node has not yet fetched buckets and credentials from a majority of the \
+                 members"
+                    .to_owned(),
+            );
+        }
+        let age = Duration::from_millis(now.0.saturating_sub(fresh_as_of));
+        if age > self.max_staleness {
+            return Err(format!(
+                "this node has not reached a majority of the members for {} min, so its buckets \
+                 and credentials may be stale (see cluster.auth_stale_max)",
+                age.as_secs() / 60
+            ));
+        }
+        Ok(())
+    }
+}

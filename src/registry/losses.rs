@@ -1,0 +1,253 @@
+//! Durable records of index shards that lost all their replicas, and of the operator's
+//! acknowledgements.
+//!
+//! A loss may be detected while the metadata voters have no quorum, so the records do not go
+//! through Paxos. Every node stores them locally, and sets of records merge to the same result in
+//! any order.
+//!
+//! # Invariants
+//! 1. A node records a loss durably before its empty replica counts towards a quorum.
+//! 2. An acknowledgement covers only the losses that were known when it was made.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::causality::HybridTime;
+use crate::codec::{Format, decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
+use crate::replication::ReplicationError;
+use crate::ring::{Layout, Partition};
+use crate::store::{Batch, Family, RowUpdate};
+use crate::types::BucketId;
+
+use super::records::BucketRecord;
+use super::service::Registry;
+use super::shards::shards;
+
+/// The key of the records in [`Family::Local`].
+const LOSSES_KEY: &[u8] = b"losses";
+
+/// One index shard of one bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ShardId {
+    /// ID of the bucket.
+    #[serde(rename = "b")]
+    pub bucket: BucketId,
+    /// Number of the shard within the bucket.
+    #[serde(rename = "i")]
+    pub index: u16,
+}
+
+impl ShardId {
+    /// Returns the shards of a bucket, each with its routing key.
+    pub fn all_of(bucket: &BucketRecord) -> impl Iterator<Item = (Self, Bytes)> + use<> {
+        let id = bucket.id;
+        (0..=u16::MAX).map(move |index| Self { bucket: id, index }).zip(shards(bucket))
+    }
+}
+
+/// Loss record of one shard. Merging takes the maximum of each field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ShardLoss {
+    /// Time at which the shard was last found to have lost all replicas, or zero if that never
+    /// happened.
+    #[serde(rename = "d")]
+    detected: HybridTime,
+    /// The latest value of `detected` that the operator acknowledged.
+    #[serde(rename = "a")]
+    acknowledged: HybridTime,
+    /// Revision counter, and the acknowledged number of objects in the shard whose data is lost.
+    #[serde(rename = "o")]
+    objects: (u64, u64),
+}
+
+/// The recorded losses of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossRecords {
+    #[serde(rename = "s")]
+    shards: BTreeMap<ShardId, ShardLoss>,
+}
+
+impl Format for LossRecords {
+    const NAME: &'static str = "loss records";
+    const NUMBER: u16 = 1;
+}
+
+impl LossRecords {
+    /// Returns whether there are no records.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.shards.is_empty()
+    }
+
+    /// Merges the records of `other` into these records.
+    pub fn merge(&mut self, other: &Self) {
+        for (shard, theirs) in &other.shards {
+            let mine = self.shards.entry(*shard).or_default();
+            mine.detected = mine.detected.max(theirs.detected);
+            mine.acknowledged = mine.acknowledged.max(theirs.acknowledged);
+            mine.objects = mine.objects.max(theirs.objects);
+        }
+    }
+
+    /// Records that a shard lost all replicas. The new loss sorts after every known loss,
+    /// regardless of the clocks.
+    pub fn record(&mut self, shard: ShardId, now: HybridTime) {
+        let loss = self.shards.entry(shard).or_default();
+        loss.detected = now.max(HybridTime(loss.detected.0.saturating_add(1)));
+    }
+
+    /// Returns the shards with an unacknowledged loss, each with its detection time.
+    pub fn unacknowledged(&self) -> impl Iterator<Item = (ShardId, HybridTime)> + '_ {
+        let pending = self.shards.iter().filter(|(_, loss)| loss.detected > loss.acknowledged);
+        pending.map(|(shard, loss)| (*shard, loss.detected))
+    }
+
+    /// Acknowledges all shard losses that are currently recorded.
+    pub fn acknowledge_shards(&mut self) {
+        self.shards.values_mut().for_each(|loss| loss.acknowledged = loss.detected);
+    }
+
+    /// Returns the acknowledged number of objects in a shard whose data is lost.
+    #[must_use]
+    pub fn acknowledged_objects(&self, shard: ShardId) -> u64 {
+        self.shards.get(&shard).map_or(0, |loss| loss.objects.1)
+    }
+
+    /// Sets the value that [`LossRecords::acknowledged_objects`] returns.
+    pub fn set_acknowledged_objects(&mut self, shard: ShardId, objects: u64) {
+        if self.acknowledged_objects(shard) != objects {
+            let loss = self.shards.entry(shard).or_default();
+            loss.objects = (loss.objects.0.saturating_add(1), objects);
+        }
+    }
+}
+
+/// Decodes the stored records. Corrupt records are discarded, and are later restored from peers.
+fn decode_stored(stored: Option<&[u8]>) -> LossRecords {
+    let decoded = stored.map(decode_format::<LossRecords>).transpose();
+    let logged =
+        decoded.inspect_err(|error| tracing::error!(%error, "discarded corrupt loss records"));
+    logged.ok().flatten().unwrap_or_default()
+}
+
+impl Registry {
+    /// Returns the loss records stored on this node.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read.
+    pub fn losses(&self) -> Result<LossRecords, ReplicationError> {
+        let stored = self.coordinator.replica().rows().get(Family::Local, LOSSES_KEY)?;
+        Ok(decode_stored(stored.as_deref()))
+    }
+
+    /// Durably updates this node's loss records, and drops the records of deleted buckets.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be written.
+    pub async fn update_losses(
+        &self,
+        change: impl FnOnce(&mut LossRecords) + Send,
+    ) -> Result<(), ReplicationError> {
+        let rows = self.coordinator.replica().rows();
+        let updated = rows.update(Family::Local, Bytes::from_static(LOSSES_KEY), |stored| {
+            let before = decode_stored(stored);
+            let mut after = before.clone();
+            change(&mut after);
+            after.shards.retain(|shard, _| !self.is_deleted(shard.bucket));
+            let mut batch = Batch::new();
+            if after != before {
+                let encoded = encode_format(&after)
+                    .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+                batch.put(Family::Local, LOSSES_KEY, encoded);
+            }
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
+        });
+        updated.await?
+    }
+
+    /// Records the loss of every index shard in `partition` whose replication factor satisfies
+    /// `is_lost`.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be written.
+    pub async fn record_lost_partition(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        is_lost: impl Fn(usize) -> bool + Send,
+    ) -> Result<(), ReplicationError> {
+        let mut lost = Vec::new();
+        for bucket in self.buckets().iter().filter(|bucket| is_lost(usize::from(bucket.n))) {
+            let is_here =
+                |(_, routing): &(ShardId, Bytes)| layout.partition_of(routing) == partition;
+            for (shard, _) in ShardId::all_of(bucket).filter(is_here) {
+                tracing::error!(%partition, bucket = %bucket.name, "partition lost all its replicas");
+                lost.push(shard);
+            }
+        }
+        if lost.is_empty() || is_planted(Mutation::LossUnrecorded) {
+            return Ok(());
+        }
+        let now = self.coordinator.site().now();
+        self.update_losses(|records| lost.iter().for_each(|shard| records.record(*shard, now)))
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{LossRecords, ShardId};
+    use crate::causality::HybridTime;
+    use crate::codec::{decode_format, encode_format};
+    use crate::types::BucketId;
+
+    fn shard(index: u16) -> ShardId {
+        ShardId { bucket: BucketId::from_bytes([1; 16]), index }
+    }
+
+    fn merged(mut left: LossRecords, right: &LossRecords) -> LossRecords {
+        left.merge(right);
+        left
+    }
+
+    fn records() -> impl Strategy<Value = LossRecords> {
+        prop::collection::vec((0_u8..3, 0_u16..3, 0_u64..9), 0..8).prop_map(|steps| {
+            let mut records = LossRecords::default();
+            for (kind, index, number) in steps {
+                match kind {
+                    0 => records.record(shard(index), HybridTime(number)),
+                    1 => records.acknowledge_shards(),
+                    _ => records.set_acknowledged_objects(shard(index), number),
+                }
+            }
+            records
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn records_merge_to_the_same_result_in_any_order(a in records(), b in records(), c in records()) {
+            prop_assert_eq!(merged(a.clone(), &b), merged(b.clone(), &a));
+            prop_assert_eq!(merged(merged(a.clone(), &b), &c), merged(a.clone(), &merged(b, &c)));
+            prop_assert_eq!(decode_format::<LossRecords>(&encode_format(&a).unwrap()).unwrap(), a);
+        }
+    }
+
+    #[test]
+    fn an_acknowledgement_does_not_cover_a_later_loss_even_if_the_clock_is_behind() {
+        let mut records = LossRecords::default();
+        records.record(shard(0), HybridTime(100));
+        let stale_peer = records.clone();
+        records.acknowledge_shards();
+        assert_eq!(merged(stale_peer, &records).unacknowledged().count(), 0);
+
+        records.record(shard(0), HybridTime(5));
+
+        assert_eq!(records.unacknowledged().count(), 1);
+    }
+}

@@ -1,0 +1,59 @@
+//! Registry of buckets, credentials and bucket settings. Every node holds a complete replica.
+//!
+//! # Invariants
+//! 1. No replica accepts writes to a bucket that is being deleted. A re-created bucket gets a new
+//!    ID, so it inherits no rows from the old bucket.
+//! 2. A bucket change is acknowledged only when writes that started before the change can no longer
+//!    be acknowledged.
+//! 3. Secrets are always stored encrypted.
+//! 4. A node authorizes requests from its local replica, unless that replica is staler than the
+//!    operator allows.
+
+mod bucket_settings;
+mod buckets;
+mod cache;
+mod changes;
+mod credentials;
+mod deletion;
+mod error;
+mod exchange;
+mod freshness;
+mod levels;
+mod lock_rule;
+mod losses;
+mod named_keys;
+mod records;
+mod replicated_tables;
+mod root;
+mod rows;
+mod secret_box;
+mod secret_rotation;
+mod service;
+pub mod settings;
+mod shards;
+
+pub use buckets::CreateBucket;
+pub use cache::RegistryCache;
+pub use changes::REGISTRY_SERVICE;
+pub use credentials::check_credential;
+pub use deletion::EmptinessCheck;
+pub use error::RegistryError;
+pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
+pub use losses::{LossRecords, ShardId};
+pub use named_keys::{InvalidKeyName, KeyName, NamedKey};
+pub use records::{
+    BucketName, BucketRecord, Credential, InvalidBucketName, LevelNotAllowed,
+    MAX_REPLICATION_FACTOR, OwnerId, Versioning,
+};
+pub use root::RootChange;
+pub use secret_box::{SecretBox, SecretDecryptionError};
+pub use secret_rotation::{EncryptedRowSet, SecretState};
+pub use service::Registry;
+
+pub(crate) use changes::call_peer;
+pub(crate) use named_keys::is_key as is_named_key;
+pub(crate) use shards::{bucket_of, routing_of, shards};
+
+#[cfg(test)]
+#[path = "../../tests/fuzz/directory.rs"]
+mod fuzz;

@@ -1,0 +1,247 @@
+//! Write path for the fully replicated tables, which hold buckets and credentials on every member.
+//!
+//! Each change is committed by a Paxos round. It is stored on every member that is up before it is
+//! acknowledged, so any node can authorize requests from its local replica. Members that were down
+//! receive the change through [`exchange`](super::exchange).
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::sync::OwnedMutexGuard;
+
+use crate::consensus;
+use crate::membership::Liveness;
+use crate::replication::{
+    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, RowKey,
+    RowToChange, RowWrite, TableId, WritePurpose,
+};
+use crate::ring::{Layout, Partition};
+use crate::types::NodeId;
+
+use super::error::RegistryError;
+use super::rows::BucketRow;
+use super::service::Registry;
+
+/// The fully replicated tables of the registry.
+pub(super) const TABLES: [TableId; 2] = [TableId::Buckets, TableId::Credentials];
+
+/// Returns [`TABLES`], plus the layouts table if the membership has ever changed. Only the metadata
+/// voters need that table.
+pub(super) fn tables_in(layout: &Layout) -> impl Iterator<Item = TableId> {
+    let has_changed = layout.course().deciders.is_some() || layout.version().0 > 1;
+    TABLES.into_iter().chain(has_changed.then_some(TableId::Layouts))
+}
+
+/// Placeholder replication factor for rows of these tables. It is not used for counting replicas.
+const ALL_MEMBERS: u8 = 0;
+/// Epoch of the Paxos rounds on these tables. Rows written before Paxos was introduced have an
+/// earlier epoch.
+const PAXOS_EPOCH: u32 = 1;
+
+/// Row that is replicated to every member.
+pub(super) trait FullyReplicated: Record {
+    /// Returns the row's key within its table.
+    fn key(&self) -> &str;
+
+    /// Returns the tombstone for this row.
+    fn to_tombstone(&self) -> Self;
+}
+
+fn row(table: TableId, key: &str) -> RowKey {
+    RowKey { table, routing: Bytes::new(), sort: Bytes::copy_from_slice(key.as_bytes()) }
+}
+
+/// Empty inline data, because rows of these tables never have any.
+static NO_BYTES: Bytes = Bytes::new();
+
+/// Builds a replica write for a row of a fully replicated table. [`WritePurpose::Repair`] marks the
+/// record as committed.
+pub(super) fn full_copy_write<'a>(
+    row: &'a RowKey,
+    purpose: WritePurpose,
+    record: &'a Bytes,
+) -> RowWrite<'a> {
+    let (partition, n) = (Partition(0), ALL_MEMBERS);
+    RowWrite { row, partition, n, purpose, record, inline: &NO_BYTES, epoch: None }
+}
+
+/// Builds a Paxos read request for a row of these tables.
+pub(super) fn paxos_read(context: &NodeContext, tombstone: Bytes) -> PaxosOperation {
+    let (n, wanted) = (usize::from(ALL_MEMBERS), OperationKind::Read);
+    PaxosOperation { n, era: PAXOS_EPOCH, begun: context.now(), wanted, tombstone }
+}
+
+/// Set of members that must store a change before it is acknowledged. Members that are up always
+/// receive the change immediately, and the others receive it when they return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Propagation {
+    /// The quorum that committed the change.
+    Quorum,
+    /// A majority of the replicas of every key in a bucket with this replication factor. Without
+    /// sloppy quorums, no write from before the change can then be acknowledged.
+    ReplicaQuorums(u8),
+    /// All members.
+    AllMembers,
+}
+
+impl Propagation {
+    /// Returns the members that a change to this bucket must reach, so that no earlier write is
+    /// acknowledged after the change.
+    pub(super) fn fence(row: &BucketRow) -> Self {
+        match row.may_take_sloppy_writes() {
+            // With sloppy quorums, any member can act as a fallback node, so every member must know
+            // of the change.
+            true => Self::AllMembers,
+            false => Self::ReplicaQuorums(row.n),
+        }
+    }
+
+    /// Returns the number of members that may miss the change.
+    fn may_miss(self, members: usize) -> usize {
+        match self {
+            Self::Quorum => members,
+            Self::AllMembers => 0,
+            Self::ReplicaQuorums(n) => consensus::tolerated_failures(usize::from(n).min(members)),
+        }
+    }
+}
+
+/// Number of members that have not received a change yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MissedMembers(pub(super) usize);
+
+impl Registry {
+    /// Locks a row against other changes on this node. The lock is per row, because the emptiness
+    /// check of a bucket with many tombstones can take a long time.
+    pub(super) async fn lock_row(&self, table: TableId, key: &str) -> OwnedMutexGuard<()> {
+        self.row_locks.wait(&row(table, key)).await
+    }
+
+    /// Returns whether this node is changing the row, or another row that shares its lock.
+    pub(super) fn is_changing(&self, table: TableId, key: &str) -> bool {
+        self.row_locks.is_taken(&row(table, key))
+    }
+
+    /// Returns the change coordinator, which is the first member that appears to be up and
+    /// writable. Using one coordinator makes conflicts rare. If two members act as coordinator,
+    /// Paxos orders their changes.
+    pub(super) fn change_coordinator(&self) -> Result<NodeId, RegistryError> {
+        let layout = self.coordinator.layout()?;
+        let me = self.coordinator.site().node;
+        let is_up = |node: &NodeId| match *node == me {
+            true => self.is_writable(),
+            false => {
+                let peers = self.coordinator.peers();
+                peers.liveness(*node) == Liveness::Up && peers.takes_writes(*node)
+            }
+        };
+        let mut members = layout.members().iter().map(|member| member.node);
+        Ok(members.find(is_up).unwrap_or(me))
+    }
+
+    /// Returns whether this node's metadata store accepts writes. After a failed fsync, it rejects
+    /// writes until the node restarts.
+    pub(super) fn is_writable(&self) -> bool {
+        self.coordinator.replica().rows().stopped().is_none()
+    }
+
+    /// Replaces the row `expected` (or no row, if `None`) with `next` by compare-and-swap. Commits the
+    /// change with a Paxos round and then sends it to all members.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then has
+    /// the current row, and the caller must recompute the change.
+    pub(super) async fn replace<R: FullyReplicated>(
+        &self,
+        expected: Option<&R>,
+        next: &R,
+        propagation: Propagation,
+    ) -> Result<MissedMembers, RegistryError> {
+        self.check_propagation(propagation)?;
+        let row = row(R::TABLE, next.key());
+        let order = |row: &R| row.version().first_order();
+        let (expected, record) = (expected.map(order), next.clone());
+        let make = move |current: Option<&R>, _: &Bytes| match current.map(order) == expected {
+            true => Ok(NewRow { record: record.clone(), inline: Bytes::new() }),
+            false => Err(()),
+        };
+        let subject = RowToChange {
+            row: &row,
+            n: usize::from(ALL_MEMBERS),
+            era: PAXOS_EPOCH,
+            begun: self.coordinator.site().now(),
+            tombstone: next.to_tombstone(),
+            keeps_base: false,
+        };
+        match self.coordinator.change_row(subject, make).await? {
+            ChangeOutcome::Written { record, .. } => {
+                self.propagate(&row, record, propagation).await
+            }
+            ChangeOutcome::Refused { standing: current, .. } => {
+                // The node that committed the current row may have failed before it propagated the
+                // row.
+                if let Some(record) = current.record {
+                    self.propagate(&row, record, Propagation::Quorum).await?;
+                }
+                Err(RegistryError::Superseded)
+            }
+        }
+    }
+
+    /// Fails early if too many members appear to be down for the change to satisfy `propagation`. The
+    /// error names those members.
+    fn check_propagation(&self, propagation: Propagation) -> Result<(), RegistryError> {
+        let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
+        let members = layout.members().iter().map(|member| member.node);
+        let is_down = |node: &NodeId| {
+            *node != coordinator.site().node
+                && coordinator.peers().liveness(*node) == Liveness::Down
+        };
+        let down: Vec<String> =
+            members.filter(is_down).map(|node| coordinator.peers().name_of(node)).collect();
+        if down.len() <= propagation.may_miss(layout.members().len()) {
+            return Ok(());
+        }
+        let reason = format!(
+            "too few members are up to fence writes that started before this change; down: {}",
+            down.join(", ")
+        );
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    /// Sends a committed row to all members.
+    async fn propagate(
+        &self,
+        row: &RowKey,
+        record: Bytes,
+        propagation: Propagation,
+    ) -> Result<MissedMembers, RegistryError> {
+        let coordinator = &self.coordinator;
+        let (me, layout) = (coordinator.site().node, coordinator.layout()?);
+        let committed = full_copy_write(row, WritePurpose::Repair, &record);
+        let local_result = coordinator.replica().write(committed).await;
+        let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
+        let may_miss = propagation.may_miss(members.len());
+        let up = |node: &NodeId| coordinator.peers().liveness(*node) == Liveness::Up;
+        // Members that appear to be down are contacted only if they are needed, because that can
+        // take a full request timeout.
+        let down = members.iter().filter(|node| **node != me && !up(node)).count();
+        let others = members.into_iter().filter(|node| *node != me);
+        let targets = others.filter(|node| up(node) || down > may_miss);
+        let calls =
+            targets.map(|node| coordinator.replicate(node, row, ALL_MEMBERS, record.clone()));
+        // Each node is called once, and its error contains its name.
+        let errors = join_all(calls).await.into_iter().filter_map(Result::err);
+        let failed: Vec<String> = errors.map(|error| error.to_string()).collect();
+        // The row is committed and the other members use it, even if the local write failed.
+        local_result.map_err(|error| RegistryError::from(error).with_unknown_outcome())?;
+        let missed = failed.len() + if down > may_miss { 0 } else { down };
+        if missed <= may_miss {
+            return Ok(MissedMembers(missed));
+        }
+        // The change is committed and will propagate. The caller may retry.
+        let failed = failed.join("; ");
+        let reason =
+            format!("the change did not reach enough members ({missed} missed it): {failed}");
+        Err(RegistryError::Unavailable { outcome: Outcome::Unknown, reason })
+    }
+}

@@ -1,0 +1,108 @@
+//! Root credential, which the operator configures for a cluster and which exists from the first
+//! start.
+//!
+//! # Failure handling
+//! - *All nodes have the same configuration and apply it concurrently.* A node that comes second
+//!   finds that the credential already exists.
+//! - *The operator changes the root access key ID.* The new credential keeps the buckets of the old
+//!   one, because all root credentials in every cluster have the same owner ID.
+//! - *The configured ID belongs to an existing ordinary credential.* That credential receives the
+//!   configured secret and keeps its buckets.
+
+use crate::replication::TableId;
+
+use super::changes::RegistryRequest;
+use super::credentials::check_credential;
+use super::error::RegistryError;
+use super::records::OwnerId;
+use super::replicated_tables::Propagation;
+use super::rows::CredentialRow;
+use super::service::Registry;
+
+/// Owner ID of all root credentials. It is "quorate root" in hexadecimal, padded to the 64 digits
+/// of an S3 canonical user ID.
+pub(super) const ROOT_OWNER_ID: &str =
+    "71756f7261746520726f6f740000000000000000000000000000000000000000";
+
+/// Change that was needed to bring the root credential up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RootChange {
+    /// The credential was already up to date.
+    None,
+    /// The credential was created.
+    Created,
+    /// The credential's secret was replaced.
+    Secret,
+}
+
+impl Registry {
+    /// Ensures that a root credential with this ID and secret exists. If it already does, no peer
+    /// is contacted, so the call also succeeds on an isolated node.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] if the ID or secret is invalid, and
+    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    pub async fn keep_root(
+        &self,
+        access_key_id: &str,
+        secret: &str,
+    ) -> Result<RootChange, RegistryError> {
+        check_credential(access_key_id, secret)?;
+        let existing = self.credential(access_key_id);
+        let change = match &existing {
+            Some(existing) if existing.secret_access_key == secret => return Ok(RootChange::None),
+            Some(_) => RootChange::Secret,
+            None => RootChange::Created,
+        };
+        let (access_key_id, secret) = (access_key_id.to_owned(), secret.to_owned());
+        self.change(RegistryRequest::KeepRoot { access_key_id, secret }).await?;
+        Ok(change)
+    }
+
+    /// Deletes every root credential except `access_key_id`, and returns the deleted IDs.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    pub async fn end_former_roots(
+        &self,
+        access_key_id: &str,
+    ) -> Result<Vec<String>, RegistryError> {
+        let roots =
+            self.credentials().into_iter().filter(|existing| existing.owner.0 == ROOT_OWNER_ID);
+        let mut deleted = Vec::new();
+        for previous in roots.filter(|existing| existing.access_key_id != access_key_id) {
+            match self.delete_credential(&previous.access_key_id).await {
+                // `NoSuchCredential` means that another node deleted the credential first.
+                Ok(()) | Err(RegistryError::NoSuchCredential) => {
+                    deleted.push(previous.access_key_id.clone());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(deleted)
+    }
+
+    pub(super) async fn apply_root_credential(
+        &self,
+        access_key_id: String,
+        secret: String,
+    ) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Credentials, &access_key_id).await;
+        let existing = self.credential(&access_key_id);
+        if existing.is_some_and(|existing| existing.secret_access_key == secret) {
+            return Ok(());
+        }
+        let previous = self.copy.credential_row(&access_key_id);
+        let new = self.new_credential(&access_key_id, &secret)?;
+        let row = match previous.clone().filter(|existing| !existing.deleted) {
+            Some(CredentialRow { owner, name, quota, .. }) => {
+                CredentialRow { owner, name, quota, ..new }
+            }
+            None => {
+                let (owner, name) = (OwnerId(ROOT_OWNER_ID.to_owned()), "root".to_owned());
+                CredentialRow { owner, name, ..new }
+            }
+        };
+        self.replace(previous.as_ref(), &row, Propagation::Quorum).await.map(drop)
+    }
+}

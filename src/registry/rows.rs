@@ -1,0 +1,279 @@
+//! Stored formats of buckets and credentials.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::causality::HybridTime;
+use crate::codec::{Format, FormatError, decode_message};
+use crate::env::UnixMillis;
+use crate::replication::{Level, Record, TableId, Version};
+use crate::types::BucketId;
+
+use super::lock_rule::LockRule;
+use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
+use super::replicated_tables::FullyReplicated;
+use super::settings::{BucketSettings, Quota};
+
+/// Lifecycle state of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum BucketState {
+    #[serde(rename = "a")]
+    Active,
+    /// The bucket is fenced for the emptiness check that precedes deletion, and accepts no new
+    /// writes.
+    #[serde(rename = "g")]
+    Deleting,
+    #[serde(rename = "d")]
+    Deleted,
+}
+
+/// Value of [`BucketRow::sloppy_until`] while the sloppy period has not ended. Some member may not
+/// know yet that the bucket left its sloppy level, or may still hold hints from that level.
+pub(super) const SLOPPY_PERIOD_OPEN: HybridTime = HybridTime(u64::MAX);
+
+/// Maximum number of earlier buckets with the same name that a bucket row lists.
+const MAX_PREDECESSORS: usize = 256;
+
+/// A bucket, as stored on every member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BucketRow {
+    #[serde(rename = "v")]
+    pub(super) version: Version,
+    pub(super) id: BucketId,
+    pub(super) name: BucketName,
+    pub(super) owner: OwnerId,
+    pub(super) created: UnixMillis,
+    pub(super) epoch: u64,
+    pub(super) n: u8,
+    pub(super) index_shards: u16,
+    pub(super) level: Level,
+    pub(super) state: BucketState,
+    #[serde(default, skip_serializing_if = "Versioning::is_never")]
+    pub(super) versioning: Versioning,
+    /// Object lock configuration, if object lock is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) lock: Option<LockRule>,
+    #[serde(default, skip_serializing_if = "BucketSettings::is_default")]
+    pub(super) settings: Arc<BucketSettings>,
+    /// End of the bucket's sloppy period, which is the time at which all members knew the new level
+    /// and held no hints. The value is [`SLOPPY_PERIOD_OPEN`] before that time, and is cleared once the
+    /// replicas have been verified in sync after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sloppy_until: Option<HybridTime>,
+    /// Epoch at which the bucket last stopped being `strong`, if it ever did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) plain_since: Option<u64>,
+    /// IDs of deleted buckets that had the same name, oldest first. No other record shows that they
+    /// were deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) former: Vec<BucketId>,
+}
+
+impl Format for BucketRow {
+    const NAME: &'static str = "bucket";
+    const NUMBER: u16 = 2;
+    const NEWEST: u16 = 3;
+
+    /// Returns the newest format number if the bucket has default encryption. An older release must
+    /// reject such a row, because it would drop the setting and store objects unencrypted.
+    fn number(&self) -> u16 {
+        if self.settings.encryption.is_some() { Self::NEWEST } else { Self::NUMBER }
+    }
+
+    /// Decodes format 1, in which `quorum` used no fallback nodes and therefore corresponds to
+    /// today's `strict`.
+    fn decode_older(number: u16, payload: &[u8]) -> Result<Self, FormatError> {
+        if number != 1 {
+            return Err(FormatError::Unknown { name: Self::NAME, number, newest: Self::NUMBER });
+        }
+        let row: Self = decode_message(payload)
+            .map_err(|source| FormatError::Damaged { name: Self::NAME, source })?;
+        let level = if row.level == Level::Quorum { Level::Strict } else { row.level };
+        Ok(Self { level, ..row })
+    }
+}
+
+impl Record for BucketRow {
+    const TABLE: TableId = TableId::Buckets;
+
+    fn version(&self) -> &Version {
+        &self.version
+    }
+
+    fn set_version(&mut self, version: Version) {
+        self.version = version;
+    }
+
+    fn is_tombstone(&self) -> bool {
+        self.state == BucketState::Deleted
+    }
+
+    fn emptied(&self) -> Option<Self> {
+        Some(self.to_tombstone())
+    }
+}
+
+impl FullyReplicated for BucketRow {
+    fn key(&self) -> &str {
+        self.name.as_str()
+    }
+
+    fn to_tombstone(&self) -> Self {
+        // The erasure codes are kept, because the nodes that hold fragments must be known as long
+        // as any fragment remains.
+        let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
+        Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
+    }
+}
+
+impl BucketRow {
+    /// Returns whether any member may still acknowledge writes at a sloppy level.
+    pub(super) fn may_take_sloppy_writes(&self) -> bool {
+        self.level.is_sloppy() || self.sloppy_until == Some(SLOPPY_PERIOD_OPEN)
+    }
+
+    /// Returns whether an acknowledged write may exist on only one replica, or only on fallback
+    /// nodes.
+    pub(super) fn may_be_under_replicated(&self) -> bool {
+        self.level.is_sloppy() || self.sloppy_until.is_some()
+    }
+
+    /// Returns the `former` list for the next bucket with this name.
+    pub(super) fn predecessors_for_successor(&self) -> Vec<BucketId> {
+        let surplus = (self.former.len() + 1).saturating_sub(MAX_PREDECESSORS);
+        self.former.iter().copied().chain([self.id]).skip(surplus).collect()
+    }
+
+    /// Converts the row to the record that the frontends use.
+    pub(super) fn record(&self) -> BucketRecord {
+        BucketRecord {
+            id: self.id,
+            name: self.name.clone(),
+            owner: self.owner.clone(),
+            created: self.created,
+            epoch: self.epoch,
+            n: self.n,
+            index_shards: self.index_shards,
+            level: self.level,
+            versioning: self.versioning,
+            lock: self.lock,
+            asked: None,
+            plain_since: self.plain_since,
+            settings: Arc::clone(&self.settings),
+        }
+    }
+}
+
+/// A credential, as stored on every member. Its secret is encrypted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CredentialRow {
+    #[serde(rename = "v")]
+    pub(super) version: Version,
+    pub(super) access_key_id: String,
+    #[serde(with = "serde_bytes")]
+    pub(super) sealed_secret: Vec<u8>,
+    pub(super) owner: OwnerId,
+    pub(super) name: String,
+    pub(super) created: UnixMillis,
+    pub(super) deleted: bool,
+    /// Combined quota for all buckets of the credential's owner.
+    #[serde(default, skip_serializing_if = "Quota::is_none")]
+    pub(super) quota: Quota,
+}
+
+impl Format for CredentialRow {
+    const NAME: &'static str = "credential";
+    const NUMBER: u16 = 1;
+}
+
+impl Record for CredentialRow {
+    const TABLE: TableId = TableId::Credentials;
+
+    fn version(&self) -> &Version {
+        &self.version
+    }
+
+    fn set_version(&mut self, version: Version) {
+        self.version = version;
+    }
+
+    fn is_tombstone(&self) -> bool {
+        self.deleted
+    }
+
+    fn emptied(&self) -> Option<Self> {
+        Some(self.to_tombstone())
+    }
+}
+
+impl FullyReplicated for CredentialRow {
+    fn key(&self) -> &str {
+        &self.access_key_id
+    }
+
+    fn to_tombstone(&self) -> Self {
+        // The secret is erased, so that neither it nor any key wrapped with it can be decrypted
+        // again.
+        Self { deleted: true, sealed_secret: Vec::new(), quota: Quota::default(), ..self.clone() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::{BucketRow, BucketState, CredentialRow, Quota};
+    use crate::causality::{Actor, HybridTime, Stamp};
+    use crate::codec::encode_format;
+    use crate::env::UnixMillis;
+    use crate::registry::{OwnerId, Versioning};
+    use crate::replication::{Level, Version};
+    use crate::types::{BucketId, NodeId};
+
+    fn version(node: u8, time: u64) -> Version {
+        let node = NodeId::from_bytes([node; 16]);
+        let actor = Actor { node, boot: 1, stint: time };
+        Version::succeed(None, actor, Stamp { time: HybridTime(time), node }, 0)
+    }
+
+    /// A failure of this test means that a stored format has changed. Such a change needs a new
+    /// format number, and the existing fixtures must stay unchanged.
+    #[test]
+    fn rows_match_their_fixtures() {
+        let bucket = BucketRow {
+            version: version(1, 5),
+            id: BucketId::from_bytes([9; 16]),
+            name: "photos".parse().unwrap(),
+            owner: OwnerId("ab".repeat(32)),
+            created: UnixMillis(4),
+            epoch: 2,
+            n: 3,
+            index_shards: 16,
+            level: Level::Strict,
+            state: BucketState::Active,
+            versioning: Versioning::Never,
+            lock: None,
+            settings: Arc::default(),
+            sloppy_until: None,
+            plain_since: None,
+            former: Vec::new(),
+        };
+        let credential = CredentialRow {
+            version: version(1, 6),
+            access_key_id: "QKEXAMPLE".into(),
+            sealed_secret: vec![1, 2, 3],
+            owner: OwnerId("ab".repeat(32)),
+            name: "backup".into(),
+            created: UnixMillis(5),
+            deleted: false,
+            quota: Quota::default(),
+        };
+
+        let [bucket, credential] =
+            [encode_format(&bucket).unwrap(), encode_format(&credential).unwrap()].map(hex::encode);
+
+        assert_eq!(bucket, include_str!("../../tests/fixtures/format-2/bucket.hex").trim());
+        assert_eq!(credential, include_str!("../../tests/fixtures/format-1/credential.hex").trim());
+    }
+}

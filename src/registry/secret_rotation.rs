@@ -1,0 +1,189 @@
+//! Rotation of the cluster secret. This module selects the secret that encrypts new rows, reports
+//! the rows that still depend on the previous secret, and rewraps credentials and named keys.
+//!
+//! # Invariants
+//! 1. A row is encrypted only with a secret that every member has. A node with two secrets keeps
+//!    using the secret that the cluster already uses, until a rewrap has confirmed that all members
+//!    have the new secret.
+//! 2. The switch is durable and replicated. A rewrap first writes a marker row, and nodes encrypt
+//!    with whichever secret decrypts the marker. Swapping the two secrets therefore reverses a
+//!    rotation at any stage.
+//! 3. A rewrap replaces each row by compare-and-swap, so it never undoes a concurrent change or
+//!    deletion.
+
+use serde::{Deserialize, Serialize};
+
+use crate::replication::TableId;
+use crate::types::NodeId;
+
+use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::error::RegistryError;
+use super::replicated_tables::Propagation;
+use super::rows::CredentialRow;
+use super::secret_box::{SecretDecryptionError, SecretRole};
+use super::service::Registry;
+
+/// ID of the marker row. It has the prefix of named keys, so no release accepts it as an access key
+/// ID.
+pub(super) const ROTATION_MARKER_ID: &str = "key:#secret";
+/// Maximum number of rows that one call rewraps. The limit keeps admin requests short.
+const REWRAP_BATCH: usize = 100;
+/// Maximum number of IDs in each list of a [`SecretState`].
+const MAX_LISTED_IDS: usize = 100;
+/// Maximum number of attempts to rewrap a row that is changed concurrently.
+const MAX_ATTEMPTS: usize = 8;
+
+/// Rotation status of one node: its secrets, and the rows in its replica that need attention. This
+/// type is sent between nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretState {
+    /// The fingerprint of `cluster.secret`.
+    pub current: String,
+    /// The fingerprint of `cluster.previous_secret`, if it is set.
+    pub previous: Option<String>,
+    /// Whether the node still encrypts new credentials and keys with the previous secret.
+    pub seals_under_previous: bool,
+    /// Credentials and keys that only the previous secret decrypts.
+    pub under_previous: EncryptedRowSet,
+    /// Credentials and keys that neither secret decrypts.
+    pub unreadable: EncryptedRowSet,
+}
+
+/// A set of credentials and encryption keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptedRowSet {
+    /// The size of the set.
+    pub count: u64,
+    /// The first 100 IDs. Credentials appear as access key IDs, and encryption keys as
+    /// `key:NAME:GENERATION`.
+    pub ids: Vec<String>,
+}
+
+impl EncryptedRowSet {
+    fn add(&mut self, id: String) {
+        self.count += 1;
+        if self.ids.len() < MAX_LISTED_IDS {
+            self.ids.push(id);
+        }
+    }
+}
+
+fn internal(error: SecretDecryptionError) -> RegistryError {
+    RegistryError::Internal { reason: error.to_string() }
+}
+
+impl Registry {
+    fn role_of(&self, row: &CredentialRow) -> Option<SecretRole> {
+        self.copy.secrets().role_of(&row.access_key_id, &row.sealed_secret)
+    }
+
+    /// Returns the secret with which this node encrypts new rows.
+    pub(super) fn active_secret(&self) -> SecretRole {
+        if self.copy.secrets().fingerprint(SecretRole::Previous).is_none() {
+            return SecretRole::Current;
+        }
+        let from_marker =
+            self.copy.credential_row(ROTATION_MARKER_ID).and_then(|row| self.role_of(&row));
+        let from_rows = || self.copy.live_rows().iter().find_map(|row| self.role_of(row));
+        // If there are no rows, peers may still have only the previous secret. If rows exist and
+        // neither secret decrypts any of them, the previous secret does not belong to this cluster
+        // and must not be used.
+        let fallback = if self.is_locked() { SecretRole::Current } else { SecretRole::Previous };
+        from_marker.or_else(from_rows).unwrap_or(fallback)
+    }
+
+    /// Returns this node's secret fingerprints and the rows that depend on each secret.
+    #[must_use]
+    pub fn secret_state(&self) -> SecretState {
+        let secrets = self.copy.secrets();
+        let mut state = SecretState {
+            current: secrets.fingerprint(SecretRole::Current).unwrap_or_default(),
+            previous: secrets.fingerprint(SecretRole::Previous),
+            seals_under_previous: self.active_secret() == SecretRole::Previous,
+            ..SecretState::default()
+        };
+        for row in self.copy.live_rows() {
+            match self.role_of(&row) {
+                Some(SecretRole::Current) => {}
+                Some(SecretRole::Previous) => state.under_previous.add(row.access_key_id),
+                None => state.unreadable.add(row.access_key_id),
+            }
+        }
+        state
+    }
+
+    /// Returns the [`SecretState`] of any node.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the node is unreachable or runs a release without
+    /// secret rotation.
+    pub async fn secret_state_of(&self, node: NodeId) -> Result<SecretState, RegistryError> {
+        if node == self.coordinator.site().node {
+            return Ok(self.secret_state());
+        }
+        match call_peer(&self.coordinator, node, &RegistryRequest::SecretState).await? {
+            RegistryReply::SecretState { state } => Ok(state),
+            RegistryReply::Failed { error } => Err(error),
+            other => {
+                Err(RegistryError::Internal { reason: format!("unexpected response {other:?}") })
+            }
+        }
+    }
+
+    /// Switches encryption of new rows to the current secret, and rewraps one batch of rows with
+    /// it. Returns the number of rows rewrapped. The caller must have confirmed that every member
+    /// has the current secret.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum. The call is
+    /// safe to retry.
+    pub async fn rewrap_secrets(&self) -> Result<u64, RegistryError> {
+        self.rewrap_row(ROTATION_MARKER_ID).await?;
+        let mut rows = self.copy.live_rows();
+        rows.retain(|row| self.role_of(row) == Some(SecretRole::Previous));
+        rows.truncate(REWRAP_BATCH);
+        for row in &rows {
+            self.rewrap_row(&row.access_key_id).await?;
+        }
+        Ok(rows.len() as u64)
+    }
+
+    async fn rewrap_row(&self, id: &str) -> Result<(), RegistryError> {
+        let _row_lock = self.lock_row(TableId::Credentials, id).await;
+        let mut attempts = 1;
+        loop {
+            let existing = self.copy.credential_row(id);
+            let Some(next) = self.rewrapped(id, existing.as_ref())? else { return Ok(()) };
+            match self.replace(existing.as_ref(), &next, Propagation::Quorum).await {
+                Err(RegistryError::Superseded | RegistryError::Overtaken)
+                    if attempts < MAX_ATTEMPTS =>
+                {
+                    attempts += 1
+                }
+                outcome => return outcome.map(drop),
+            }
+        }
+    }
+
+    /// Returns the row encrypted with the current secret, or `None` if it needs no change.
+    fn rewrapped(
+        &self,
+        id: &str,
+        existing: Option<&CredentialRow>,
+    ) -> Result<Option<CredentialRow>, RegistryError> {
+        let (secrets, entropy) = (self.copy.secrets(), &*self.coordinator.site().entropy);
+        let (row, plaintext) = match existing.map(|row| (row, self.role_of(row))) {
+            Some((_, Some(SecretRole::Current))) => return Ok(None),
+            Some((row, Some(SecretRole::Previous))) => {
+                (row.clone(), secrets.open(id, &row.sealed_secret).map_err(internal)?)
+            }
+            _ if id == ROTATION_MARKER_ID => {
+                let plaintext = hex::encode(entropy.next_id());
+                (self.new_credential(id, &plaintext)?, plaintext)
+            }
+            _ => return Ok(None),
+        };
+        let sealed_secret = secrets.seal(id, &plaintext, entropy).map_err(internal)?;
+        Ok(Some(CredentialRow { sealed_secret, ..row }))
+    }
+}

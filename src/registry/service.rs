@@ -1,0 +1,173 @@
+//! The registry service and its lookups, which are served from this node's replica.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use crate::env::Worker;
+use crate::replication::{Coordinator, Repair, ReplicationError, RowLocks, Tables};
+use crate::types::BucketId;
+
+use super::cache::RegistryCache;
+use super::deletion::EmptinessCheck;
+use super::exchange::TableSummaries;
+use super::freshness::Freshness;
+use super::records::{BucketRecord, Credential, OwnerId};
+use super::rows::{BucketRow, CredentialRow};
+use super::settings::Quota;
+
+/// Registry of the cluster's buckets and credentials, as known to this node. It is cheap to clone.
+#[derive(Clone)]
+pub struct Registry {
+    pub(super) coordinator: Coordinator,
+    pub(super) copy: Arc<RegistryCache>,
+    pub(super) freshness: Arc<Freshness>,
+    pub(super) row_locks: Arc<RowLocks>,
+    pub(super) summaries: Arc<TableSummaries>,
+    pub(super) contents: Arc<dyn EmptinessCheck>,
+    /// Anti-entropy repair, which reports whether replicas were verified. Repair in turn queries
+    /// the registry for replication factors. This is the only dependency cycle among a node's
+    /// components, so the field is set later by [`Registry::rely_on`].
+    pub(super) repair: Arc<OnceLock<Weak<Repair>>>,
+}
+
+impl Registry {
+    /// Returns the tables that are replicated to every member.
+    #[must_use]
+    pub fn tables() -> Tables {
+        Tables::default().with::<BucketRow>().with::<CredentialRow>()
+    }
+
+    /// Creates the registry on top of `copy`, which tracks the local replica of `coordinator`.
+    ///
+    /// The registry authorizes requests for up to `max_staleness` while the node is cut off from the
+    /// majority. It serves lookups immediately, but does no background work until its workers are
+    /// started.
+    ///
+    /// # Errors
+    /// Returns an error if the stored freshness time cannot be read.
+    pub fn new(
+        coordinator: Coordinator,
+        copy: Arc<RegistryCache>,
+        contents: Arc<dyn EmptinessCheck>,
+        max_staleness: Duration,
+    ) -> Result<Self, ReplicationError> {
+        let meta = Arc::clone(coordinator.replica().rows().meta());
+        let freshness = Freshness::open(meta, max_staleness)?;
+        let (row_locks, summaries, repair) = <_>::default();
+        Ok(Self { coordinator, copy, freshness, row_locks, summaries, contents, repair })
+    }
+
+    /// Connects the repair service, which reports whether replicas were verified in sync. Only the
+    /// first call has an effect.
+    pub fn rely_on(&self, repair: &Arc<Repair>) {
+        drop(self.repair.set(Arc::downgrade(repair)));
+    }
+
+    /// Returns the background workers, which exchange rows with other members, complete interrupted
+    /// deletions, and complete transitions from sloppy levels.
+    #[must_use]
+    pub fn workers(&self) -> [Worker; 3] {
+        [self.exchange_worker(), self.deletion_recovery_worker(), self.level_transition_worker()]
+    }
+
+    /// Returns the reason why this node must not authorize requests, or `None` if it may. A node is
+    /// not ready if its replica has not caught up or is too stale, if it was removed from the
+    /// cluster, or if it cannot decrypt any credential.
+    #[must_use]
+    pub fn unready(&self) -> Option<String> {
+        let members = match self.coordinator.layout() {
+            Ok(layout) if layout.member(self.coordinator.site().node).is_none() => {
+                return Some(
+                    "this node was removed from the cluster; stop it or add it again".to_owned(),
+                );
+            }
+            Ok(layout) => layout.members().len(),
+            Err(error) => return Some(error.to_string()),
+        };
+        let stale = self.freshness.check(members, self.coordinator.site().clock.wall()).err();
+        stale.or_else(|| {
+            self.copy.is_locked().then(|| {
+                "cannot authenticate any client, because the credentials were encrypted with a \
+                 different cluster.secret; restart the nodes with the previous secret"
+                    .to_owned()
+            })
+        })
+    }
+
+    /// Returns this node's in-memory view, which is also the write guard for rows that belong to
+    /// buckets.
+    #[must_use]
+    pub const fn copy(&self) -> &Arc<RegistryCache> {
+        &self.copy
+    }
+
+    /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
+    /// during its emptiness check, while its replicas reject writes.
+    #[must_use]
+    pub fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
+        self.copy.bucket(name)
+    }
+
+    /// Returns the bucket with this ID, unless it was deleted.
+    #[must_use]
+    pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
+        self.copy.bucket_by_id(id)
+    }
+
+    /// Returns all buckets, sorted by name.
+    #[must_use]
+    pub fn buckets(&self) -> Vec<Arc<BucketRecord>> {
+        self.copy.buckets()
+    }
+
+    /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are
+    /// included, because their tombstones remain.
+    #[must_use]
+    pub fn copies_ever(&self) -> Vec<u8> {
+        self.copy.copies_ever()
+    }
+
+    /// Returns whether a bucket is known to be permanently deleted.
+    #[must_use]
+    pub fn is_deleted(&self, bucket: BucketId) -> bool {
+        self.copy.is_deleted(bucket)
+    }
+
+    /// Returns the credential with this access key ID.
+    #[must_use]
+    pub fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
+        self.copy.credential(access_key_id)
+    }
+
+    /// Returns the credential that represents `owner`, unless it was deleted.
+    #[must_use]
+    pub fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
+        self.copy.credential_of(owner)
+    }
+
+    /// Returns the name of `owner`'s credential and the combined quota for its buckets, or `None`
+    /// if there is no quota.
+    #[must_use]
+    pub fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
+        self.copy.quota_of(owner)
+    }
+
+    /// Returns all credentials, sorted by name.
+    #[must_use]
+    pub fn credentials(&self) -> Vec<Arc<Credential>> {
+        self.copy.credentials()
+    }
+
+    /// Returns whether credentials exist but this node's secrets decrypt none of them.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.copy.is_locked()
+    }
+
+    /// Returns the access key IDs of credentials that were encrypted with a `cluster.secret` that
+    /// this node does not have. Such credentials cannot be used to sign requests.
+    #[must_use]
+    pub fn sealed_credentials(&self) -> Vec<String> {
+        self.copy.undecryptable_ids()
+    }
+}

@@ -1,0 +1,332 @@
+//! Bucket settings, such as tags, CORS rules, lifecycle rules, policies and ACLs. This module
+//! performs no I/O.
+//!
+//! # Invariants
+//! 1. The defaults grant no access. A bucket without settings is accessible only to its owner.
+//! 2. Each change replaces exactly one setting ([`BucketSettings::changed`]), so concurrent changes
+//!    to different settings do not undo each other.
+//! 3. A stored policy that this release cannot parse denies access. It is never skipped
+//!    ([`Policy`]).
+
+mod acl;
+mod class;
+mod cors;
+mod encryption;
+mod grants;
+pub mod lifecycle;
+pub mod policy;
+mod quota;
+mod tags;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::Code;
+
+use super::records::OwnerId;
+
+pub use acl::{Acl, CannedAcl, Grant, Grantee, GroupGrants, Permission};
+pub use class::{InvalidStorageClass, StorageClass};
+pub use cors::{CorsRequest, CorsRule};
+pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
+pub use grants::{Right, Rights};
+pub use lifecycle::{LifecycleRule, SmallObjectRule};
+pub use policy::Policy;
+pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
+pub use tags::{InvalidTag, Tags};
+
+/// The settings of one bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BucketSettings {
+    /// Bucket tags.
+    #[serde(skip_serializing_if = "Tags::is_empty")]
+    pub tags: Tags,
+    /// CORS rules. The first matching rule applies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cors: Vec<CorsRule>,
+    /// Bucket policy, in AWS's policy language.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Policy>,
+    /// Original text of the policy, if it identifies a principal by something other than an owner
+    /// ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy_as_given: Option<String>,
+    /// Bucket ACL. If it is absent, only the bucket owner has access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acl: Option<Acl>,
+    /// Lifecycle rules for objects, versions and uploads.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lifecycle: Vec<LifecycleRule>,
+    /// Exemption of small objects from lifecycle transitions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub small_objects: SmallObjectRule,
+    /// Restrictions that prevent the policy and ACLs from making the bucket public.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public_access: Option<PublicAccessBlock>,
+    /// Ownership rule for objects that other accounts write to the bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<Ownership>,
+    /// Permissions that the operator granted to other accounts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub grants: BTreeMap<OwnerId, Rights>,
+    /// Storage class for objects that are written without one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub class: StorageClass,
+    /// Encryption for objects whose request specifies none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<DefaultEncryption>,
+    /// Limits on the bucket's size and object count.
+    #[serde(skip_serializing_if = "is_default")]
+    pub quota: Quota,
+    /// Mode of the key-value API, which is fixed at creation.
+    #[serde(skip_serializing_if = "KvMode::is_siblings")]
+    pub kv: KvMode,
+    /// Erasure codes that objects in the bucket may use. The set only grows, because the number of
+    /// nodes that hold a partition's data must be known as long as any of that data remains.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub codes: BTreeSet<Code>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Conflict handling of the key-value API. The mode is fixed at creation, because values cannot be
+/// converted between modes without loss.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KvMode {
+    /// Concurrent values are kept as siblings (Dynamo §4.4), so keys are always writable.
+    #[default]
+    Siblings,
+    /// Each key has one value, chosen by Paxos. Access is linearizable and supports
+    /// compare-and-swap.
+    Strong,
+}
+
+impl KvMode {
+    fn is_siblings(&self) -> bool {
+        *self == Self::Siblings
+    }
+}
+
+/// Ownership rule for objects that other accounts write to a bucket (`ObjectOwnership`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ownership {
+    /// The bucket owner owns every object, and ACLs have no effect.
+    BucketOwnerEnforced,
+    /// The bucket owner owns an object if the writer grants it full control. Otherwise the writer
+    /// owns the object.
+    BucketOwnerPreferred,
+    /// The writer owns the object. This is the default.
+    ObjectWriter,
+}
+
+/// Restrictions on public access to a bucket (`PublicAccessBlockConfiguration`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublicAccessBlock {
+    /// Whether new public ACLs are rejected.
+    pub block_public_acls: bool,
+    /// Whether ACL grants to groups are ignored.
+    pub ignore_public_acls: bool,
+    /// Whether new public policies are rejected.
+    pub block_public_policy: bool,
+    /// Whether a public policy grants access only to the bucket owner.
+    pub restrict_public_buckets: bool,
+}
+
+/// Change to one setting. An empty or absent value removes the setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SettingsChange {
+    /// Replaces the tags.
+    Tags(Tags),
+    /// Replaces the CORS rules.
+    Cors(Vec<CorsRule>),
+    /// Replaces the policy.
+    Policy(Option<Policy>),
+    /// Replaces the policy, and stores its original text as well.
+    PolicyAsGiven(Policy, String),
+    /// Replaces the ACL.
+    Acl(Option<Acl>),
+    /// Replaces the public access block.
+    PublicAccess(Option<PublicAccessBlock>),
+    /// Replaces the object ownership rule.
+    Ownership(Option<Ownership>),
+    /// Replaces the lifecycle rules.
+    Lifecycle(Vec<LifecycleRule>, SmallObjectRule),
+    /// Replaces the default storage class.
+    Class(StorageClass),
+    /// Replaces the default encryption.
+    Encryption(Option<DefaultEncryption>),
+    /// Replaces the quota.
+    Quota(Quota),
+    /// Grants permissions to an account.
+    Grant(OwnerId, Rights),
+    /// Revokes permissions from an account.
+    Revoke(OwnerId, Rights),
+    /// Adds an erasure code to the set that objects may use.
+    Code(Code),
+}
+
+impl SettingsChange {
+    /// Returns whether releases older than [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES) lack
+    /// this setting. Such releases would drop it when they change another setting.
+    pub(in crate::registry) fn is_unknown_to_old_releases(&self) -> bool {
+        match self {
+            Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,
+            Self::Lifecycle(rules, _) => rules.iter().any(LifecycleRule::moves),
+            // Removing a quota is safe with members of any release.
+            Self::Quota(quota) => !quota.is_none(),
+            _ => false,
+        }
+    }
+
+    /// Returns a description of the setting if it needs [upgraded
+    /// members](crate::registry::Directory::require_upgraded_members). An older node would not
+    /// enforce such a setting, or would deny every request because it cannot parse the policy.
+    pub(in crate::registry) fn needs_upgraded_members(&self) -> Option<&'static str> {
+        match self {
+            Self::Encryption(Some(rule)) if rule.blocks_customer_keys() => Some("blocking SSE-C"),
+            Self::Policy(Some(policy)) | Self::PolicyAsGiven(policy, _)
+                if policy.has_recent_keys() =>
+            {
+                Some("a policy with condition keys for object lock or encryption contexts")
+            }
+            _ => None,
+        }
+    }
+}
+
+impl BucketSettings {
+    /// Returns whether all settings have their default values.
+    #[must_use]
+    pub fn is_default(settings: &Arc<Self>) -> bool {
+        **settings == Self::default()
+    }
+
+    /// Returns a copy of these settings with `change` applied.
+    #[must_use]
+    pub fn changed(&self, change: SettingsChange) -> Self {
+        let mut new = self.clone();
+        match change {
+            SettingsChange::Tags(tags) => new.tags = tags,
+            SettingsChange::Cors(rules) => new.cors = rules,
+            SettingsChange::Policy(policy) => (new.policy, new.policy_as_given) = (policy, None),
+            SettingsChange::PolicyAsGiven(policy, text) => {
+                (new.policy, new.policy_as_given) = (Some(policy), Some(text));
+            }
+            SettingsChange::Acl(acl) => new.acl = acl,
+            SettingsChange::PublicAccess(block) => new.public_access = block,
+            SettingsChange::Ownership(ownership) => new.ownership = ownership,
+            SettingsChange::Lifecycle(rules, small) => {
+                (new.lifecycle, new.small_objects) = (rules, small);
+            }
+            SettingsChange::Class(class) => new.class = class,
+            SettingsChange::Encryption(encryption) => new.encryption = encryption,
+            SettingsChange::Code(code) => drop(new.codes.insert(code)),
+            SettingsChange::Quota(quota) => new.quota = quota,
+            SettingsChange::Grant(to, granted) => {
+                let rights = new.grants.entry(to).or_default();
+                *rights = rights.with(granted);
+            }
+            SettingsChange::Revoke(from, revoked) => {
+                let remaining = new.grants.get(&from).map(|rights| rights.without(revoked));
+                match remaining.filter(|rights| !rights.is_empty()) {
+                    Some(remaining) => drop(new.grants.insert(from, remaining)),
+                    None => drop(new.grants.remove(&from)),
+                }
+            }
+        }
+        new
+    }
+
+    /// Returns the permissions that the operator granted to `owner`.
+    #[must_use]
+    pub fn rights_of(&self, owner: &OwnerId) -> Rights {
+        self.grants.get(owner).copied().unwrap_or_default()
+    }
+
+    /// Returns whether ACLs are in effect.
+    #[must_use]
+    pub fn heeds_acls(&self) -> bool {
+        self.ownership != Some(Ownership::BucketOwnerEnforced)
+    }
+
+    /// Returns the public access block, or one that blocks nothing if none is set.
+    #[must_use]
+    pub fn blocked(&self) -> PublicAccessBlock {
+        self.public_access.unwrap_or_default()
+    }
+
+    /// Returns whether the policy or the ACL is public by AWS's definition. The public access block
+    /// may still deny public access.
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        self.has_public_acl() || self.policy.as_ref().is_some_and(Policy::is_public)
+    }
+
+    /// Returns whether the bucket allows public access after the public access block is applied.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        let restricted = self.blocked().restrict_public_buckets;
+        self.has_public_acl() || (self.is_public() && !restricted)
+    }
+
+    fn has_public_acl(&self) -> bool {
+        self.heeds_acls()
+            && !self.blocked().ignore_public_acls
+            && self.acl.as_ref().is_some_and(Acl::is_public)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        BucketSettings, OwnerId, Policy, PublicAccessBlock, Right, Rights, SettingsChange, Tags,
+    };
+    use crate::codec::{decode_message, encode_message};
+
+    #[test]
+    fn changing_one_setting_preserves_the_others() {
+        let tags = Tags::new([("a".into(), "b".into())], 50).unwrap();
+        let (one, two) = (OwnerId("1".into()), OwnerId("2".into()));
+        let read = Rights::only(Right::Read);
+
+        let settings = BucketSettings::default()
+            .changed(SettingsChange::Tags(tags.clone()))
+            .changed(SettingsChange::Grant(one.clone(), read))
+            .changed(SettingsChange::Grant(one.clone(), Rights::only(Right::Write)))
+            .changed(SettingsChange::Revoke(one.clone(), read))
+            .changed(SettingsChange::Grant(two.clone(), read))
+            .changed(SettingsChange::Revoke(two.clone(), Rights::all()));
+
+        assert_eq!(settings.tags, tags);
+        assert!(settings.rights_of(&one).has(Right::Write));
+        assert!(!settings.rights_of(&one).has(Right::Read));
+        assert!(!settings.grants.contains_key(&two));
+    }
+
+    #[test]
+    fn restricted_public_policy_grants_no_public_access() {
+        let text = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",
+            "Resource": "*"}}"#;
+        let public = BucketSettings::default()
+            .changed(SettingsChange::Policy(Some(Policy::parse(text, "bucket").unwrap())));
+        let restrict = PublicAccessBlock { restrict_public_buckets: true, ..Default::default() };
+        let blocked = public.changed(SettingsChange::PublicAccess(Some(restrict)));
+
+        assert!(public.is_public() && public.is_open());
+        assert!(blocked.is_public() && !blocked.is_open());
+    }
+
+    #[test]
+    fn default_settings_encode_to_one_byte() {
+        let bytes = encode_message(&BucketSettings::default()).unwrap();
+
+        assert_eq!(bytes.len(), 1);
+        assert_eq!(decode_message::<BucketSettings>(&bytes).unwrap(), BucketSettings::default());
+    }
+}

@@ -1,0 +1,180 @@
+//! Condition keys, which are the properties of a request that conditions and policy variables can
+//! refer to.
+
+/// Property of a request that a condition key refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConditionKey {
+    /// The current date and time, as a string.
+    CurrentTime,
+    /// The current time, in seconds since the Unix epoch.
+    EpochTime,
+    /// The source IP address of the request.
+    SourceIp,
+    /// Whether the request used TLS.
+    SecureTransport,
+    /// The caller's name.
+    UserName,
+    /// The caller's owner ID.
+    UserId,
+    /// The caller as `arn:aws:iam::<owner id>:user/<name>`.
+    PrincipalArn,
+    /// The type of the caller, which is `User` or `Anonymous`.
+    PrincipalType,
+    /// Whether the caller is an AWS service, which is always false.
+    IsAwsService,
+    /// The owner ID of the bucket.
+    ResourceAccount,
+    /// The authentication method, which is `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
+    AuthType,
+    /// The signature version, which is `AWS4-HMAC-SHA256` or `AWS`.
+    SignatureVersion,
+    /// The time since the request was signed, in milliseconds.
+    SignatureAge,
+    /// The source of a copy, normalized to `bucket/key`.
+    CopySource,
+    /// The requested version ID. For a copy, this is the version of the source.
+    Version,
+    /// Whether the write creates an object, as opposed to starting an upload or adding a part.
+    CreatesObject,
+    /// A header of the request.
+    Header(&'static str),
+    /// A query parameter of the request.
+    Parameter(&'static str),
+    /// The value of a tag on the existing object.
+    ExistingObjectTag(String),
+    /// The value of a tag that the request sets.
+    RequestObjectTag(String),
+    /// The keys of the tags that the request sets.
+    RequestObjectTagKeys,
+    /// The retention mode that the request sets: `GOVERNANCE` or `COMPLIANCE`.
+    LockMode,
+    /// The date until which the request retains the object.
+    LockRetainUntil,
+    /// The number of days from the request until the retain-until date, rounded up.
+    LockRemainingDays,
+    /// The legal hold that the request sets: `ON` or `OFF`.
+    LockLegalHold,
+}
+
+/// The header that carries an SSE-KMS encryption context.
+const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
+
+/// Source of the values of condition keys for one request.
+pub trait ConditionContext {
+    /// Returns the values of `fact`. The list is empty if the request lacks the key. Returns `None`
+    /// if the values are not known yet.
+    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>>;
+}
+
+/// Supported condition keys, in lowercase, with the property that each refers to.
+const KEYS: [(&str, ConditionKey); 47] = [
+    ("aws:currenttime", ConditionKey::CurrentTime),
+    ("aws:epochtime", ConditionKey::EpochTime),
+    ("aws:principalaccount", ConditionKey::UserId),
+    ("aws:principalarn", ConditionKey::PrincipalArn),
+    ("aws:principalisawsservice", ConditionKey::IsAwsService),
+    ("aws:principaltype", ConditionKey::PrincipalType),
+    ("aws:referer", ConditionKey::Header("referer")),
+    ("aws:resourceaccount", ConditionKey::ResourceAccount),
+    ("aws:securetransport", ConditionKey::SecureTransport),
+    ("aws:sourceip", ConditionKey::SourceIp),
+    ("aws:useragent", ConditionKey::Header("user-agent")),
+    ("aws:userid", ConditionKey::UserId),
+    ("aws:username", ConditionKey::UserName),
+    ("aws:viaawsservice", ConditionKey::IsAwsService),
+    ("s3:authtype", ConditionKey::AuthType),
+    ("s3:delimiter", ConditionKey::Parameter("delimiter")),
+    ("s3:if-match", ConditionKey::Header("if-match")),
+    ("s3:if-none-match", ConditionKey::Header("if-none-match")),
+    ("s3:max-keys", ConditionKey::Parameter("max-keys")),
+    ("s3:object-lock-legal-hold", ConditionKey::LockLegalHold),
+    ("s3:object-lock-mode", ConditionKey::LockMode),
+    ("s3:object-lock-remaining-retention-days", ConditionKey::LockRemainingDays),
+    ("s3:object-lock-retain-until-date", ConditionKey::LockRetainUntil),
+    ("s3:objectcreationoperation", ConditionKey::CreatesObject),
+    ("s3:prefix", ConditionKey::Parameter("prefix")),
+    ("s3:requestobjecttagkeys", ConditionKey::RequestObjectTagKeys),
+    ("s3:resourceaccount", ConditionKey::ResourceAccount),
+    ("s3:signatureage", ConditionKey::SignatureAge),
+    ("s3:signatureversion", ConditionKey::SignatureVersion),
+    ("s3:versionid", ConditionKey::Version),
+    ("s3:x-amz-acl", ConditionKey::Header("x-amz-acl")),
+    ("s3:x-amz-content-sha256", ConditionKey::Header("x-amz-content-sha256")),
+    ("s3:x-amz-copy-source", ConditionKey::CopySource),
+    ("s3:x-amz-grant-full-control", ConditionKey::Header("x-amz-grant-full-control")),
+    ("s3:x-amz-grant-read", ConditionKey::Header("x-amz-grant-read")),
+    ("s3:x-amz-grant-read-acp", ConditionKey::Header("x-amz-grant-read-acp")),
+    ("s3:x-amz-grant-write", ConditionKey::Header("x-amz-grant-write")),
+    ("s3:x-amz-grant-write-acp", ConditionKey::Header("x-amz-grant-write-acp")),
+    ("s3:x-amz-metadata-directive", ConditionKey::Header("x-amz-metadata-directive")),
+    ("s3:x-amz-object-ownership", ConditionKey::Header("x-amz-object-ownership")),
+    ("s3:x-amz-server-side-encryption", ConditionKey::Header("x-amz-server-side-encryption")),
+    (
+        "s3:x-amz-server-side-encryption-aws-kms-key-id",
+        ConditionKey::Header("x-amz-server-side-encryption-aws-kms-key-id"),
+    ),
+    ("s3:x-amz-server-side-encryption-context", ConditionKey::Header(CONTEXT_HEADER)),
+    (
+        "s3:x-amz-server-side-encryption-customer-algorithm",
+        ConditionKey::Header("x-amz-server-side-encryption-customer-algorithm"),
+    ),
+    ("s3:x-amz-storage-class", ConditionKey::Header("x-amz-storage-class")),
+    ("s3:x-amz-tagging-directive", ConditionKey::Header("x-amz-tagging-directive")),
+    ("s3:x-amz-website-redirect-location", ConditionKey::Header("x-amz-website-redirect-location")),
+];
+
+impl ConditionKey {
+    /// Parses a condition key. Returns `None` if the key is not supported.
+    pub(super) fn parse_key(key: &str) -> Option<Self> {
+        let (name, tag) = key.split_once('/').unwrap_or((key, ""));
+        let name = name.to_ascii_lowercase();
+        match (name.as_str(), tag) {
+            ("s3:existingobjecttag", tag) if !tag.is_empty() => {
+                Some(Self::ExistingObjectTag(tag.to_owned()))
+            }
+            ("s3:requestobjecttag", tag) if !tag.is_empty() => {
+                Some(Self::RequestObjectTag(tag.to_owned()))
+            }
+            (name, "") if !key.contains('/') => {
+                KEYS.iter().find(|(known, _)| *known == name).map(|(_, fact)| fact.clone())
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether older nodes, which may still be members during a rolling upgrade, do not
+    /// support this key.
+    pub(super) fn is_recent(&self) -> bool {
+        matches!(
+            self,
+            Self::LockMode
+                | Self::LockRetainUntil
+                | Self::LockRemainingDays
+                | Self::LockLegalHold
+                | Self::Header(CONTEXT_HEADER)
+        )
+    }
+
+    /// Parses a policy variable. Only single-valued keys that describe the caller can be variables.
+    pub(super) fn parse_variable(name: &str) -> Option<Self> {
+        Self::parse_key(name).filter(|fact| {
+            matches!(fact, Self::UserName | Self::UserId | Self::PrincipalArn | Self::PrincipalType)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ConditionKey;
+
+    #[test]
+    fn keys_are_case_insensitive_but_tag_names_are_not() {
+        let tag = ConditionKey::ExistingObjectTag("Class/A".to_owned());
+
+        assert_eq!(ConditionKey::parse_key("AWS:SourceIP"), Some(ConditionKey::SourceIp));
+        assert_eq!(ConditionKey::parse_key("s3:existingObjectTag/Class/A"), Some(tag));
+        for unknown in ["aws:SourceVpc", "s3:ExistingObjectTag", "s3:prefix/", "s3:prefix/a", ""] {
+            assert_eq!(ConditionKey::parse_key(unknown), None, "{unknown}");
+        }
+    }
+}

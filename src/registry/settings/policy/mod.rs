@@ -1,0 +1,242 @@
+//! Bucket policies, which implement the part of AWS's policy language that covers buckets and
+//! objects.
+//!
+//! # Invariants
+//! 1. A policy with an unsupported element is rejected when it is set ([`Policy::parse`]). An
+//!    unknown condition, action, principal or field never counts as a match, and duplicate fields
+//!    are rejected.
+//! 2. A `Deny` statement overrides every `Allow` statement, regardless of their order.
+//! 3. A stored policy that this release cannot parse denies everything.
+
+mod actions;
+mod condition;
+mod condition_key;
+mod json;
+mod pattern;
+mod principal;
+mod statement;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use json::Json;
+use statement::{Effect, Statement};
+
+pub use condition_key::{ConditionContext, ConditionKey};
+pub use principal::PrincipalRef;
+
+/// Maximum size of a policy document in bytes, which is the same as on AWS.
+pub const MAX_POLICY_BYTES: usize = 20 << 10;
+
+/// Maximum number of tokens between two `*` wildcards, summed over all patterns of a policy. Each
+/// such token requires a search through a whole key or header, for every key in a request.
+const MAX_SEARCHES: usize = 256;
+
+/// Supported versions of the policy language. They differ only in that the newer version supports
+/// variables.
+const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
+
+/// Error for an invalid policy, with the reason.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct MalformedPolicy(pub String);
+
+impl MalformedPolicy {
+    fn new(reason: impl Into<String>) -> Self {
+        Self(reason.into())
+    }
+}
+
+/// Bucket policy, as its original text and its parsed statements.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct Policy {
+    text: Arc<str>,
+    /// Parsed statements, or `None` if this release cannot parse the text.
+    statements: Option<Arc<[Statement]>>,
+}
+
+/// Identity of an authenticated caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CallerIdentity<'a> {
+    /// Owner ID of the credential that signed the request.
+    pub owner: &'a str,
+    /// Name of the credential.
+    pub name: &'a str,
+    /// Access key ID of the credential.
+    pub access_key_id: &'a str,
+}
+
+/// Point in request processing at which a policy is evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvaluationStage {
+    /// Only the request headers are known. Unknown values are resolved in the caller's favor, so a
+    /// request is rejected only if it is certain to be denied.
+    Early,
+    /// This is the last evaluation. Values that are still unknown are resolved against the caller.
+    Final,
+}
+
+/// Request against which a policy is evaluated.
+#[derive(Clone, Copy)]
+pub struct PolicyRequest<'a> {
+    /// The caller, or `None` for an anonymous request.
+    pub who: Option<CallerIdentity<'a>>,
+    /// The action, such as `s3:GetObject`.
+    pub action: &'a str,
+    /// The resource as `bucket` or `bucket/key`, or `None` if it is not known yet.
+    pub resource: Option<&'a str>,
+    /// Source of the values of condition keys.
+    pub facts: &'a dyn ConditionContext,
+    /// Evaluation stage, which determines how unknown values are treated.
+    pub stage: EvaluationStage,
+}
+
+/// Result of evaluating a policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PolicyDecision {
+    /// A statement explicitly denies the request, which overrides any other grant.
+    Denied,
+    /// A statement allows the request, and no statement denies it.
+    Allowed,
+    /// No statement applies to the request.
+    Silent,
+}
+
+impl Policy {
+    /// Parses and validates a policy for `bucket`.
+    ///
+    /// # Errors
+    /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
+    pub fn parse(text: &str, bucket: &str) -> Result<Self, MalformedPolicy> {
+        if text.len() > MAX_POLICY_BYTES {
+            let reason = "Policy exceeds the maximum allowed document size.";
+            return Err(MalformedPolicy::new(reason));
+        }
+        let statements = read(text)?;
+        if statements.iter().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
+            let reason = "Policy has too many patterns with a wildcard on both sides.";
+            return Err(MalformedPolicy::new(reason));
+        }
+        match statements.iter().find(|statement| !statement.is_scoped_to(bucket)) {
+            Some(_) => Err(MalformedPolicy::new("Policy has invalid resource")),
+            None => Ok(Self { text: text.into(), statements: Some(statements.into()) }),
+        }
+    }
+
+    /// Returns this policy with each principal replaced by the owner ID that `resolve_owner` resolves it
+    /// to. Owner IDs are used because an access key ID may later be reused for another account.
+    /// Returns `None` if the policy already uses only owner IDs.
+    ///
+    /// # Errors
+    /// Returns [`MalformedPolicy`] if a principal does not exist.
+    pub fn with_owner_ids(
+        &self,
+        resolve_owner: &dyn Fn(PrincipalRef<'_>) -> Option<String>,
+    ) -> Result<Option<Self>, MalformedPolicy> {
+        Ok(principal::with_owner_ids(&self.text, resolve_owner)?.map(Self::from))
+    }
+
+    /// Returns the original text of the policy.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Evaluates the policy against a request.
+    #[must_use]
+    pub fn opinion(&self, request: &PolicyRequest<'_>) -> PolicyDecision {
+        let Some(statements) = &self.statements else { return PolicyDecision::Denied };
+        let has_matching = |effect| {
+            let with_effect = statements.iter().filter(|statement| statement.effect == effect);
+            with_effect.into_iter().any(|statement| statement.applies(request))
+        };
+        match () {
+            () if has_matching(Effect::Deny) => PolicyDecision::Denied,
+            () if has_matching(Effect::Allow) => PolicyDecision::Allowed,
+            () => PolicyDecision::Silent,
+        }
+    }
+
+    /// Returns whether the policy uses a condition key that older nodes do not support, so that
+    /// they cannot parse it.
+    pub(super) fn has_recent_keys(&self) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_recent_keys)
+    }
+
+    /// Returns whether the policy is public by AWS's definition (S3 user guide, "The meaning of
+    /// public").
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        let statements = self.statements.as_deref().unwrap_or_default();
+        statements.iter().any(Statement::is_public)
+    }
+}
+
+impl From<String> for Policy {
+    fn from(text: String) -> Self {
+        let statements = read(&text).ok().map(Arc::from);
+        Self { text: text.into(), statements }
+    }
+}
+
+impl From<Policy> for String {
+    fn from(policy: Policy) -> Self {
+        policy.text.as_ref().to_owned()
+    }
+}
+
+impl PartialEq for Policy {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Policy {}
+
+fn read(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
+    let document = serde_json::from_str::<Json>(text).map_err(|error| {
+        MalformedPolicy::new(format!(
+            "Policies must be valid JSON without duplicate fields: {error}"
+        ))
+    })?;
+    let Json::Map(fields) = document else {
+        return Err(MalformedPolicy::new("Policies must be a JSON object"));
+    };
+    let (mut version, mut statements) = (VERSIONS[1].to_owned(), None);
+    for (name, value) in fields {
+        match (name.as_str(), value) {
+            ("Version", Json::Text(text)) if VERSIONS.contains(&text.as_str()) => version = text,
+            ("Version", _) => {
+                let reason = "The policy must contain a valid version string";
+                return Err(MalformedPolicy::new(reason));
+            }
+            ("Id", Json::Text(_)) => {}
+            ("Statement", Json::List(list)) => statements = Some(list),
+            ("Statement", one @ Json::Map(_)) => statements = Some(vec![one]),
+            (other, _) => {
+                return Err(MalformedPolicy::new(format!("Unknown or misplaced field {other}")));
+            }
+        }
+    }
+    let statements = statements.filter(|list| !list.is_empty());
+    let statements =
+        statements.ok_or_else(|| MalformedPolicy::new("Missing required field Statement"))?;
+    let has_variables = version == VERSIONS[0];
+    let mut sids = std::collections::BTreeSet::new();
+    let mut parsed = Vec::with_capacity(statements.len());
+    for statement in statements {
+        let statement = Statement::parse(statement, has_variables.into())?;
+        let name = statement.sid.as_ref().filter(|sid| !sid.is_empty());
+        if name.is_some_and(|sid| !sids.insert(sid.clone())) {
+            let reason = "Statement IDs (SID) in a single policy must be unique.";
+            return Err(MalformedPolicy::new(reason));
+        }
+        parsed.push(statement);
+    }
+    Ok(parsed)
+}
+
+#[cfg(test)]
+mod tests;
