@@ -16,11 +16,11 @@ pub struct InitRequest {
     /// added later.
     pub expect: u32,
     /// The time to wait for those nodes, in seconds. The default is 60.
-    #[serde(default = "init_wait")]
+    #[serde(default = "default_wait_seconds")]
     pub wait_seconds: u32,
 }
 
-const fn init_wait() -> u32 {
+const fn default_wait_seconds() -> u32 {
     60
 }
 
@@ -51,7 +51,7 @@ pub struct LocateQuery {
 
 /// The owner ID of buckets that an operator creates without an owner. No credential has this owner
 /// ID.
-pub const NOBODY: &str = "operator";
+pub const OPERATOR_OWNER_ID: &str = "operator";
 
 /// The body of `POST /v1/buckets`, which creates a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -243,7 +243,7 @@ pub struct HistoryReport {
 
 /// The data that one node stores for an extent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShareInfo {
+pub struct ExtentReplica {
     /// The node name.
     pub node: String,
     /// The stored data: `copy` for a full replica, a fragment number such as `fragment 3`,
@@ -261,7 +261,7 @@ pub struct ExtentInfo {
     /// The erasure code; `null` if the extent is replicated.
     pub code: Option<Code>,
     /// The nodes that are assigned a replica or fragment of the extent.
-    pub owners: Vec<ShareInfo>,
+    pub owners: Vec<ExtentReplica>,
 }
 
 /// The response to `GET /v1/object/bytes`: the encoding and location of an object's data.

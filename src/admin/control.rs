@@ -9,6 +9,7 @@ use super::api::{
     HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo, LocateQuery, SetBucketRequest,
     SetKeyRequest,
 };
+use super::charts::{PartitionsReport, TrafficReport};
 use super::disks::{DiskChange, DisksReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
@@ -21,7 +22,6 @@ use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
-use super::survey::{PartitionsReport, TrafficReport};
 use super::workers::WorkersReport;
 
 /// The administrative operations of a cluster. The node implements this trait, and the HTTP

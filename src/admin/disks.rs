@@ -82,6 +82,6 @@ async fn change(
     request: Result<Json<DiskChange>, JsonRejection>,
 ) -> Result<Json<DisksReport>, AdminError> {
     let Json(change) =
-        request.map_err(|fault| AdminError::new(ErrorKind::Invalid, fault.body_text()))?;
+        request.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
     control.disks(Some(change)).await.map(Json)
 }

@@ -10,6 +10,7 @@
 //!    descriptions in `docs/openapi-admin.json`.
 
 mod api;
+mod charts;
 mod control;
 mod disks;
 mod encryption;
@@ -21,17 +22,17 @@ mod rebuild;
 mod repair;
 mod router;
 mod secret;
-mod survey;
 mod workers;
 
 #[cfg(test)]
 mod tests;
 
 pub use api::{
-    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, GrantInfo,
-    GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo,
-    LocateQuery, NOBODY, SetBucketRequest, SetKeyRequest, ShareInfo, WriteInfo,
+    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, ExtentReplica,
+    GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
+    KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
 };
+pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use control::ClusterControl;
 pub use disks::{DiskChange, DiskInfo, DisksReport};
 pub use encryption::{
@@ -41,9 +42,9 @@ pub use encryption::{
 pub use error::{AdminError, ErrorKind};
 pub use layout::{CommitRequest, LayoutChange};
 pub use model::{
-    ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Holding, KeptHints,
-    Lacking, Location, MemberState, NodeStatus, READ_ONLY, Rebuilt, Replica, RingNode, RingReport,
-    Role, WithoutQuorum,
+    ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,
+    NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,
+    RingReport, Role, StoredHints, WithoutQuorum,
 };
 pub use object_health::{
     BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
@@ -51,9 +52,9 @@ pub use object_health::{
 };
 pub use rebuild::RebuildApproval;
 pub use repair::{
-    Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, Unproven,
+    Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
+    UnverifiedPartition,
 };
 pub use router::{AdminToken, routes};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
-pub use survey::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};

@@ -67,7 +67,7 @@ pub struct Health {
 
 /// The partitions that lack a quorum for one class of operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lacking {
+pub struct QuorumShortfall {
     /// The partition numbers, in ascending order.
     pub partitions: Vec<u32>,
     /// The names of the replicas that cannot take part in the quorum.
@@ -78,12 +78,12 @@ pub struct Lacking {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithoutQuorum {
     /// The partitions that have too few replicas up.
-    pub all: Lacking,
+    pub all: QuorumShortfall,
     /// The partitions that have too few replicas with a writable disk. This set includes `all`.
-    pub writes: Lacking,
+    pub writes: QuorumShortfall,
     /// The partitions that have too few writable replicas that can vote in Paxos rounds. This set
     /// includes `writes`.
-    pub strong: Lacking,
+    pub strong: QuorumShortfall,
 }
 
 /// The status of one node.
@@ -119,10 +119,10 @@ pub struct NodeStatus {
     /// The progress of a rebuild from an empty data directory; `null` if the node is not
     /// rebuilding.
     #[serde(default)]
-    pub rebuilding: Option<Rebuilt>,
+    pub rebuilding: Option<RebuildProgress>,
     /// Whether the node votes in Paxos rounds. A node that lost its data directory temporarily
     /// cannot vote.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub votes: bool,
     /// The state of the node's disk.
     #[serde(default)]
@@ -156,7 +156,7 @@ impl MemberState {
     }
 }
 
-const fn yes() -> bool {
+const fn default_true() -> bool {
     true
 }
 
@@ -200,7 +200,7 @@ impl DiskState {
 /// The rebuild progress of a node that lost its data directory. Until a partition is restored, the
 /// node does not count towards that partition's quorums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rebuilt {
+pub struct RebuildProgress {
     /// The number of partitions that have been restored.
     pub done: u32,
     /// The number of partitions that the node replicates.
@@ -247,9 +247,10 @@ impl ClusterStatus {
     #[must_use]
     pub fn is_served(&self) -> bool {
         let findings = self.health.findings.iter();
-        let mut grave = findings.filter(|it| it.level == HealthLevel::Critical).peekable();
-        let reads = grave.peek().is_some() && grave.all(|finding| finding.code == READ_ONLY);
-        (reads || self.health.level != HealthLevel::Critical) && self.layout_version > 0
+        let mut critical = findings.filter(|it| it.level == HealthLevel::Critical).peekable();
+        let is_read_only =
+            critical.peek().is_some() && critical.all(|finding| finding.code == READ_ONLY);
+        (is_read_only || self.health.level != HealthLevel::Critical) && self.layout_version > 0
     }
 
     /// Returns the finding, if any, that reports lost or under-replicated objects. A removed node's
@@ -320,7 +321,7 @@ pub enum Role {
 /// The data that a node stores for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Holding {
+pub enum ReplicaContent {
     /// The node stores a live object.
     Object,
     /// The node stores a tombstone.
@@ -345,7 +346,7 @@ pub struct Replica {
     /// Whether the responding node considers this node up or down.
     pub liveness: Liveness,
     /// The data that the node stores for the key.
-    pub holding: Holding,
+    pub holding: ReplicaContent,
     /// The hybrid logical clock (HLC) timestamp of the stored record, as a string that sorts by
     /// time.
     pub stamp: Option<String>,
@@ -370,7 +371,7 @@ pub struct Location {
 
 /// The hints that one node stores for one replica that was unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptHints {
+pub struct StoredHints {
     /// The node that stores the hints.
     pub kept_by: String,
     /// The replica that the hints will be delivered to.
@@ -392,7 +393,7 @@ pub struct KeptHints {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintsReport {
     /// The stored hints, with one entry for each pair of storing node and target replica.
-    pub hints: Vec<KeptHints>,
+    pub hints: Vec<StoredHints>,
     /// The nodes that did not report their hints.
     pub unheard: Vec<String>,
 }

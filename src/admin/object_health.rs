@@ -157,7 +157,7 @@ async fn list(
     query: Result<Query<ObjectListQuery>, QueryRejection>,
 ) -> Result<Json<ObjectList>, AdminError> {
     let Query(query) =
-        query.map_err(|fault| AdminError::new(ErrorKind::Invalid, fault.body_text()))?;
+        query.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
     if query.state == Availability::Complete {
         let message = "state must be degraded, unreadable or lost";
         return Err(AdminError::new(ErrorKind::Invalid, message));

@@ -95,7 +95,7 @@ pub struct RepairNode {
 
 /// A partition without a recent verification of all its replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unproven {
+pub struct UnverifiedPartition {
     /// The partition number.
     pub partition: u32,
     /// The number of replicas that the latest verification covered.
@@ -122,5 +122,5 @@ pub struct RepairReport {
     /// The members that did not respond.
     pub silent: Vec<String>,
     /// The first 100 partitions that are not verified in sync.
-    pub unproven: Vec<Unproven>,
+    pub unproven: Vec<UnverifiedPartition>,
 }

@@ -44,14 +44,14 @@ impl AdminToken {
         self
     }
 
-    fn is_borne_by(&self, headers: &HeaderMap) -> bool {
-        let borne = headers
+    fn matches(&self, headers: &HeaderMap) -> bool {
+        let presented = headers
             .get(header::AUTHORIZATION)
             .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        let Some(borne) = borne else { return false };
-        let borne = hash(borne);
+        let Some(presented) = presented else { return false };
+        let presented = hash(presented);
         self.0.iter().any(|token| {
-            token.iter().zip(borne).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+            token.iter().zip(presented).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
         })
     }
 }
@@ -63,11 +63,11 @@ fn hash(token: &[u8]) -> [u8; 32] {
 }
 
 type Control = State<Arc<dyn ClusterControl>>;
-type Answer<T> = Result<Json<T>, AdminError>;
+type ApiResult<T> = Result<Json<T>, AdminError>;
 
 /// Builds the router of the admin API, whose handlers call `control`.
 pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
-    let guarded = Router::new()
+    let authenticated = Router::new()
         .route("/v1/cluster/init", post(init))
         .route("/v1/status", get(status))
         .route("/v1/ring", get(ring_report))
@@ -103,18 +103,18 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::secret::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
-        .layer(from_fn_with_state(token, demand_token));
+        .layer(from_fn_with_state(token, require_token));
     Router::new()
-        .route("/metrics", get(exposition))
+        .route("/metrics", get(export_metrics))
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/health/cluster", get(cluster_health))
-        .merge(guarded)
+        .merge(authenticated)
         .with_state(control)
 }
 
-async fn demand_token(State(token): State<AdminToken>, request: Request, next: Next) -> Response {
-    if token.is_borne_by(request.headers()) {
+async fn require_token(State(token): State<AdminToken>, request: Request, next: Next) -> Response {
+    if token.matches(request.headers()) {
         return next.run(request).await;
     }
     AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or invalid")
@@ -134,18 +134,18 @@ async fn init(
     State(control): Control,
     request: Result<Json<InitRequest>, JsonRejection>,
 ) -> Result<Response, AdminError> {
-    Ok(Json(control.init(body(request)?).await?).into_response())
+    Ok(Json(control.init(parse_body(request)?).await?).into_response())
 }
 
-async fn status(State(control): Control) -> Answer<ClusterStatus> {
+async fn status(State(control): Control) -> ApiResult<ClusterStatus> {
     control.status().await.map(Json)
 }
 
-async fn ring_report(State(control): Control) -> Answer<super::RingReport> {
+async fn ring_report(State(control): Control) -> ApiResult<super::RingReport> {
     control.ring().await.map(Json)
 }
 
-async fn partitions(State(control): Control) -> Answer<super::PartitionsReport> {
+async fn partitions(State(control): Control) -> ApiResult<super::PartitionsReport> {
     control.partitions().await.map(Json)
 }
 
@@ -153,26 +153,26 @@ async fn traffic(State(control): Control) -> Json<super::TrafficReport> {
     Json(control.traffic())
 }
 
-async fn layout(State(control): Control) -> Answer<LayoutInfo> {
+async fn layout(State(control): Control) -> ApiResult<LayoutInfo> {
     control.layout().await.map(Json)
 }
 
 async fn stage(
     State(control): Control,
     request: Result<Json<StageRequest>, JsonRejection>,
-) -> Answer<LayoutInfo> {
-    let request = body(request)?;
+) -> ApiResult<LayoutInfo> {
+    let request = parse_body(request)?;
     if request.wishes.is_empty() {
         return Err(invalid("cannot stage changes: the list 'wishes' is empty"));
     }
     control.change_layout(LayoutChange::Stage(request)).await.map(Json)
 }
 
-async fn clear(State(control): Control) -> Answer<LayoutInfo> {
+async fn clear(State(control): Control) -> ApiResult<LayoutInfo> {
     control.change_layout(LayoutChange::Clear).await.map(Json)
 }
 
-async fn plan(State(control): Control) -> Answer<PlanReport> {
+async fn plan(State(control): Control) -> ApiResult<PlanReport> {
     control.plan(StageRequest { wishes: Vec::new() }).await.map(Json)
 }
 
@@ -180,19 +180,19 @@ async fn plan(State(control): Control) -> Answer<PlanReport> {
 async fn plan_with(
     State(control): Control,
     request: Result<Json<StageRequest>, JsonRejection>,
-) -> Answer<PlanReport> {
-    control.plan(body(request)?).await.map(Json)
+) -> ApiResult<PlanReport> {
+    control.plan(parse_body(request)?).await.map(Json)
 }
 
 async fn commit(
     State(control): Control,
     request: Result<Json<CommitRequest>, JsonRejection>,
-) -> Answer<LayoutInfo> {
-    control.change_layout(LayoutChange::Commit(body(request)?)).await.map(Json)
+) -> ApiResult<LayoutInfo> {
+    control.change_layout(LayoutChange::Commit(parse_body(request)?)).await.map(Json)
 }
 
 /// Cancels the running plan. The body is optional because clients of earlier releases send none.
-async fn cancel(State(control): Control, request: bytes::Bytes) -> Answer<LayoutInfo> {
+async fn cancel(State(control): Control, request: bytes::Bytes) -> ApiResult<LayoutInfo> {
     let request = match request.trim_ascii() {
         [] => None,
         json => serde_json::from_slice::<Option<CommitRequest>>(json)
@@ -203,15 +203,15 @@ async fn cancel(State(control): Control, request: bytes::Bytes) -> Answer<Layout
     control.change_layout(change).await.map(Json)
 }
 
-async fn cancel_plan(State(control): Control) -> Answer<PlanReport> {
+async fn cancel_plan(State(control): Control) -> ApiResult<PlanReport> {
     control.cancel_plan().await.map(Json)
 }
 
-async fn transfers(State(control): Control) -> Answer<Transfers> {
+async fn transfers(State(control): Control) -> ApiResult<Transfers> {
     control.transfers().await.map(Json)
 }
 
-async fn hints(State(control): Control) -> Answer<HintsReport> {
+async fn hints(State(control): Control) -> ApiResult<HintsReport> {
     control.hints().await.map(Json)
 }
 
@@ -222,23 +222,23 @@ async fn workers(State(control): Control) -> Json<super::WorkersReport> {
 async fn locate(
     State(control): Control,
     query: Result<Query<LocateQuery>, QueryRejection>,
-) -> Answer<super::Location> {
-    let Query(query) = query.map_err(|fault| invalid(&fault.body_text()))?;
+) -> ApiResult<super::Location> {
+    let Query(query) = query.map_err(|rejection| invalid(&rejection.body_text()))?;
     control.locate(query).await.map(Json)
 }
 
-async fn repair_status(State(control): Control) -> Answer<RepairReport> {
+async fn repair_status(State(control): Control) -> ApiResult<RepairReport> {
     control.repair(None).await.map(Json)
 }
 
 async fn repair(
     State(control): Control,
     request: Result<Json<RepairRequest>, JsonRejection>,
-) -> Answer<RepairReport> {
-    control.repair(Some(body(request)?)).await.map(Json)
+) -> ApiResult<RepairReport> {
+    control.repair(Some(parse_body(request)?)).await.map(Json)
 }
 
-async fn buckets(State(control): Control) -> Answer<Vec<super::BucketInfo>> {
+async fn buckets(State(control): Control) -> ApiResult<Vec<super::BucketInfo>> {
     control.buckets().await.map(Json)
 }
 
@@ -246,11 +246,11 @@ async fn create_bucket(
     State(control): Control,
     request: Result<Json<CreateBucketRequest>, JsonRejection>,
 ) -> Result<Response, AdminError> {
-    let made = control.create_bucket(body(request)?).await?;
-    Ok((StatusCode::CREATED, Json(made)).into_response())
+    let created = control.create_bucket(parse_body(request)?).await?;
+    Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 
-async fn bucket(State(control): Control, Path(name): Path<String>) -> Answer<super::BucketInfo> {
+async fn bucket(State(control): Control, Path(name): Path<String>) -> ApiResult<super::BucketInfo> {
     control.bucket(&name).await.map(Json)
 }
 
@@ -258,31 +258,31 @@ async fn set_bucket(
     State(control): Control,
     Path(name): Path<String>,
     request: Result<Json<SetBucketRequest>, JsonRejection>,
-) -> Answer<super::BucketInfo> {
-    control.set_bucket(&name, body(request)?).await.map(Json)
+) -> ApiResult<super::BucketInfo> {
+    control.set_bucket(&name, parse_body(request)?).await.map(Json)
 }
 
 async fn change_grant(
     State(control): Control,
     Path(name): Path<String>,
     request: Result<Json<GrantRequest>, JsonRejection>,
-) -> Answer<super::BucketInfo> {
-    control.change_grant(&name, body(request)?).await.map(Json)
+) -> ApiResult<super::BucketInfo> {
+    control.change_grant(&name, parse_body(request)?).await.map(Json)
 }
 
 async fn history(
     State(control): Control,
     query: Result<Query<HistoryQuery>, QueryRejection>,
-) -> Answer<HistoryReport> {
-    let Query(query) = query.map_err(|fault| invalid(&fault.body_text()))?;
+) -> ApiResult<HistoryReport> {
+    let Query(query) = query.map_err(|rejection| invalid(&rejection.body_text()))?;
     control.history(query).await.map(Json)
 }
 
 async fn bytes(
     State(control): Control,
     query: Result<Query<HistoryQuery>, QueryRejection>,
-) -> Answer<BytesReport> {
-    let Query(query) = query.map_err(|fault| invalid(&fault.body_text()))?;
+) -> ApiResult<BytesReport> {
+    let Query(query) = query.map_err(|rejection| invalid(&rejection.body_text()))?;
     control.bytes(query).await.map(Json)
 }
 
@@ -293,40 +293,40 @@ async fn delete_bucket(
     control.delete_bucket(&name).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-async fn encryption(State(control): Control) -> Answer<EncryptionReport> {
+async fn encryption(State(control): Control) -> ApiResult<EncryptionReport> {
     control.encryption(None).await.map(Json)
 }
 
 async fn change_encryption(
     State(control): Control,
     request: Result<Json<EncryptionChange>, JsonRejection>,
-) -> Answer<EncryptionReport> {
-    control.encryption(Some(body(request)?)).await.map(Json)
+) -> ApiResult<EncryptionReport> {
+    control.encryption(Some(parse_body(request)?)).await.map(Json)
 }
 
 async fn rewrap(
     State(control): Control,
     request: Result<Json<RewrapRequest>, JsonRejection>,
-) -> Answer<RewrapReport> {
-    control.rewrap(body(request)?).await.map(Json)
+) -> ApiResult<RewrapReport> {
+    control.rewrap(parse_body(request)?).await.map(Json)
 }
 
 async fn retire(
     State(control): Control,
     request: Result<Json<super::RetireRequest>, JsonRejection>,
-) -> Answer<super::RetireReport> {
-    control.retire(body(request)?).await.map(Json)
+) -> ApiResult<super::RetireReport> {
+    control.retire(parse_body(request)?).await.map(Json)
 }
 
 async fn key_usage(
     State(control): Control,
     query: Result<Query<super::KeyUsageQuery>, QueryRejection>,
-) -> Answer<super::KeyUsageReport> {
-    let Query(query) = query.map_err(|fault| invalid(&fault.body_text()))?;
+) -> ApiResult<super::KeyUsageReport> {
+    let Query(query) = query.map_err(|rejection| invalid(&rejection.body_text()))?;
     control.key_usage(query).await.map(Json)
 }
 
-async fn keys(State(control): Control) -> Answer<Vec<super::KeyInfo>> {
+async fn keys(State(control): Control) -> ApiResult<Vec<super::KeyInfo>> {
     control.keys().await.map(Json)
 }
 
@@ -334,15 +334,15 @@ async fn create_key(
     State(control): Control,
     request: Result<Json<CreateKeyRequest>, JsonRejection>,
 ) -> Result<Response, AdminError> {
-    let request = body(request)?;
+    let request = parse_body(request)?;
     if request.access_key_id.is_some() != request.secret_access_key.is_some() {
         return Err(invalid("access_key_id and secret_access_key must be set together"));
     }
-    let made = control.create_key(request).await?;
-    Ok((StatusCode::CREATED, Json(made)).into_response())
+    let created = control.create_key(request).await?;
+    Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 
-async fn key(State(control): Control, Path(id): Path<String>) -> Answer<super::KeyInfo> {
+async fn key(State(control): Control, Path(id): Path<String>) -> ApiResult<super::KeyInfo> {
     control.key(&id).await.map(Json)
 }
 
@@ -350,11 +350,14 @@ async fn set_key(
     State(control): Control,
     Path(id): Path<String>,
     request: Result<Json<SetKeyRequest>, JsonRejection>,
-) -> Answer<super::KeyInfo> {
-    control.set_key(&id, body(request)?).await.map(Json)
+) -> ApiResult<super::KeyInfo> {
+    control.set_key(&id, parse_body(request)?).await.map(Json)
 }
 
-async fn rotate_key(State(control): Control, Path(id): Path<String>) -> Answer<super::KeyCreated> {
+async fn rotate_key(
+    State(control): Control,
+    Path(id): Path<String>,
+) -> ApiResult<super::KeyCreated> {
     control.rotate_key(&id).await.map(Json)
 }
 
@@ -365,17 +368,17 @@ async fn delete_key(
     control.delete_key(&id).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-fn body<T>(request: Result<Json<T>, JsonRejection>) -> Result<T, AdminError> {
-    request.map(|Json(value)| value).map_err(|fault| invalid(&fault.body_text()))
+fn parse_body<T>(request: Result<Json<T>, JsonRejection>) -> Result<T, AdminError> {
+    request.map(|Json(value)| value).map_err(|rejection| invalid(&rejection.body_text()))
 }
 
 fn invalid(reason: &str) -> AdminError {
     AdminError::new(ErrorKind::Invalid, reason)
 }
 
-async fn exposition() -> Response {
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    ([(header::CONTENT_TYPE, kind)], metrics::exposition()).into_response()
+async fn export_metrics() -> Response {
+    let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    ([(header::CONTENT_TYPE, content_type)], metrics::exposition()).into_response()
 }
 
 async fn ready(State(control): Control) -> Response {
@@ -392,12 +395,12 @@ async fn cluster_health(State(control): Control) -> Response {
     };
     let code = if status.is_served() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let line = format!("{} {}\n", status.health.level.name(), status.health.summary);
-    let numbers = [
+    let headers = [
         ("x-quorate-health", HeaderValue::from_static(status.health.level.name())),
         ("x-quorate-nodes-up", HeaderValue::from(status.nodes_up())),
         ("x-quorate-nodes", HeaderValue::from(status.nodes.len())),
         ("x-quorate-layout-version", HeaderValue::from(status.layout_version)),
         ("x-quorate-partitions", HeaderValue::from(status.partitions)),
     ];
-    (code, numbers, line).into_response()
+    (code, headers, line).into_response()
 }

@@ -93,6 +93,6 @@ async fn change(
     request: Result<Json<SecretChange>, JsonRejection>,
 ) -> Result<Json<SecretReport>, AdminError> {
     let Json(change) =
-        request.map_err(|fault| AdminError::new(ErrorKind::Invalid, fault.body_text()))?;
+        request.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
     control.secret(Some(change)).await.map(Json)
 }

@@ -24,14 +24,14 @@ use crate::topology::{LayoutInfo, PlanReport, StageRequest, StagedInfo, Transfer
 use crate::types::{BucketId, ClusterId, NodeId};
 
 /// A fake cluster that reports the given health level.
-struct Double(HealthLevel);
+struct FakeCluster(HealthLevel);
 
-fn missing<T>(what: &str) -> Result<T, AdminError> {
+fn not_found<T>(what: &str) -> Result<T, AdminError> {
     Err(AdminError::new(ErrorKind::NotFound, format!("not found: {what}")))
 }
 
 #[async_trait]
-impl ClusterControl for Double {
+impl ClusterControl for FakeCluster {
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
         let nodes = (1..=request.expect).map(|i| format!("n{i}")).collect();
         let (cluster_id, missed) = (ClusterId::from_bytes([1; 16]), Vec::new());
@@ -64,11 +64,11 @@ impl ClusterControl for Double {
     }
 
     async fn ring(&self) -> Result<RingReport, AdminError> {
-        missing("ring")
+        not_found("ring")
     }
 
     async fn partitions(&self) -> Result<super::PartitionsReport, AdminError> {
-        missing("ring")
+        not_found("ring")
     }
 
     fn traffic(&self) -> super::TrafficReport {
@@ -76,7 +76,7 @@ impl ClusterControl for Double {
     }
 
     async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
-        missing(access_key_id)
+        not_found(access_key_id)
     }
 
     async fn layout(&self) -> Result<LayoutInfo, AdminError> {
@@ -97,11 +97,11 @@ impl ClusterControl for Double {
     }
 
     async fn plan(&self, _more: StageRequest) -> Result<PlanReport, AdminError> {
-        missing("plan")
+        not_found("plan")
     }
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {
-        missing("transfers")
+        not_found("transfers")
     }
 
     async fn hints(&self) -> Result<HintsReport, AdminError> {
@@ -109,7 +109,7 @@ impl ClusterControl for Double {
     }
 
     async fn disks(&self, _: Option<super::DiskChange>) -> Result<super::DisksReport, AdminError> {
-        missing("disk")
+        not_found("disk")
     }
 
     fn workers(&self) -> WorkersReport {
@@ -128,7 +128,7 @@ impl ClusterControl for Double {
     }
 
     async fn repair(&self, _request: Option<RepairRequest>) -> Result<RepairReport, AdminError> {
-        missing("repair")
+        not_found("repair")
     }
 
     async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError> {
@@ -163,7 +163,7 @@ impl ClusterControl for Double {
     }
 
     async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
-        missing(name)
+        not_found(name)
     }
 
     async fn set_bucket(
@@ -221,11 +221,11 @@ impl ClusterControl for Double {
         &self,
         _change: Option<EncryptionChange>,
     ) -> Result<EncryptionReport, AdminError> {
-        missing("key")
+        not_found("key")
     }
 
     async fn rewrap(&self, _request: RewrapRequest) -> Result<RewrapReport, AdminError> {
-        missing("bucket")
+        not_found("bucket")
     }
 
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
@@ -233,11 +233,11 @@ impl ClusterControl for Double {
     }
 
     async fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError> {
-        missing(access_key_id)
+        not_found(access_key_id)
     }
 
     async fn set_key(&self, id: &str, _request: SetKeyRequest) -> Result<KeyInfo, AdminError> {
-        missing(id)
+        not_found(id)
     }
 
     async fn delete_key(&self, _access_key_id: &str) -> Result<(), AdminError> {
@@ -246,10 +246,10 @@ impl ClusterControl for Double {
 }
 
 fn api(health: HealthLevel) -> Router {
-    routes(Arc::new(Double(health)), AdminToken::new("right"))
+    routes(Arc::new(FakeCluster(health)), AdminToken::new("right"))
 }
 
-async fn ask(method: Method, path: &str, token: Option<&str>, body: &str) -> (StatusCode, String) {
+async fn send(method: Method, path: &str, token: Option<&str>, body: &str) -> (StatusCode, String) {
     let mut request = Request::builder().method(method).uri(path);
     if let Some(token) = token {
         request = request.header("authorization", format!("Bearer {token}"));
@@ -258,18 +258,18 @@ async fn ask(method: Method, path: &str, token: Option<&str>, body: &str) -> (St
         .header("content-type", "application/json")
         .body(Body::from(body.to_owned()))
         .unwrap();
-    let answer = api(HealthLevel::Ok).oneshot(request).await.unwrap();
-    let status = answer.status();
-    let bytes = answer.into_body().collect().await.unwrap().to_bytes();
+    let response = api(HealthLevel::Ok).oneshot(request).await.unwrap();
+    let status = response.status();
+    let bytes = response.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(bytes.to_vec()).unwrap())
 }
 
 async fn get(path: &str, token: Option<&str>) -> (StatusCode, String) {
-    ask(Method::GET, path, token, "").await
+    send(Method::GET, path, token, "").await
 }
 
 #[tokio::test]
-async fn nobody_enters_without_the_token() {
+async fn requests_without_a_valid_token_are_rejected() {
     for token in [None, Some("wrong"), Some(""), Some("righ"), Some("right ")] {
         for path in ["/v1/status", "/v1/keys", "/v1/nothing", "/"] {
             let (status, body) = get(path, token).await;
@@ -282,12 +282,12 @@ async fn nobody_enters_without_the_token() {
 }
 
 #[tokio::test]
-async fn the_token_opens_everything() {
+async fn request_with_the_token_succeeds() {
     let (status, body) = get("/v1/status", Some("right")).await;
 
     assert_eq!(status, StatusCode::OK);
-    let read: ClusterStatus = serde_json::from_str(&body).unwrap();
-    assert_eq!(read.partitions, 256);
+    let parsed: ClusterStatus = serde_json::from_str(&body).unwrap();
+    assert_eq!(parsed.partitions, 256);
 }
 
 #[tokio::test]
@@ -298,42 +298,42 @@ async fn metrics_and_health_need_no_token() {
 }
 
 #[tokio::test]
-async fn health_says_503_when_nothing_can_be_served() {
+async fn health_checks_return_503_when_requests_cannot_be_served() {
     for (path, level) in
         [("/health/ready", HealthLevel::Warn), ("/health/cluster", HealthLevel::Critical)]
     {
         let request = Request::builder().uri(path).body(Body::empty()).unwrap();
-        let answer = api(level).oneshot(request).await.unwrap();
-        assert_eq!(answer.status(), StatusCode::SERVICE_UNAVAILABLE, "{path}");
+        let response = api(level).oneshot(request).await.unwrap();
+        assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE, "{path}");
     }
 }
 
 #[tokio::test]
-async fn cluster_health_puts_its_numbers_in_headers() {
+async fn cluster_health_reports_details_in_headers() {
     let request = Request::builder().uri("/health/cluster").body(Body::empty()).unwrap();
-    let answer = api(HealthLevel::Warn).oneshot(request).await.unwrap();
+    let response = api(HealthLevel::Warn).oneshot(request).await.unwrap();
 
-    assert_eq!(answer.status(), StatusCode::OK);
-    assert_eq!(answer.headers()["x-quorate-health"], "HEALTH_WARN");
-    assert_eq!(answer.headers()["x-quorate-layout-version"], "1");
+    assert_eq!(response.status(), StatusCode::OK);
+    assert_eq!(response.headers()["x-quorate-health"], "HEALTH_WARN");
+    assert_eq!(response.headers()["x-quorate-layout-version"], "1");
 }
 
 #[tokio::test]
-async fn a_new_key_is_told_with_its_secret_and_exactly_four_fields() {
-    let given = r#"{"name":"app","access_key_id":"QKX","secret_access_key":"s"}"#;
+async fn created_key_has_its_secret_and_exactly_four_fields() {
+    let request = r#"{"name":"app","access_key_id":"QKX","secret_access_key":"s"}"#;
 
-    let (status, body) = ask(Method::POST, "/v1/keys", Some("right"), given).await;
+    let (status, body) = send(Method::POST, "/v1/keys", Some("right"), request).await;
 
     assert_eq!(status, StatusCode::CREATED);
-    let read: Value = serde_json::from_str(&body).unwrap();
-    let wanted = json!({
+    let parsed: Value = serde_json::from_str(&body).unwrap();
+    let expected = json!({
         "access_key_id": "QKX", "secret_access_key": "s", "owner_id": "o", "name": "app"
     });
-    assert_eq!(read, wanted);
+    assert_eq!(parsed, expected);
 }
 
 #[tokio::test]
-async fn requests_that_make_no_sense_are_told_why() {
+async fn invalid_requests_are_rejected_with_a_reason() {
     let half = r#"{"name":"app","access_key_id":"QKX"}"#;
     let unknown = r#"{"name":"b-1","levle":"quorum"}"#;
     let cases = [
@@ -350,18 +350,18 @@ async fn requests_that_make_no_sense_are_told_why() {
         (Method::PUT, "/v1/status", "", StatusCode::NOT_FOUND, "PUT /v1/status"),
     ];
 
-    for (method, path, body, wanted, word) in cases {
-        let (status, answer) = ask(method, path, Some("right"), body).await;
-        assert_eq!(status, wanted, "{path}: {answer}");
-        let error: AdminError = serde_json::from_str(&answer).unwrap();
+    for (method, path, body, expected, word) in cases {
+        let (status, response) = send(method, path, Some("right"), body).await;
+        assert_eq!(status, expected, "{path}: {response}");
+        let error: AdminError = serde_json::from_str(&response).unwrap();
         assert!(error.message.contains(word), "{path}: {}", error.message);
     }
 }
 
 #[tokio::test]
-async fn each_route_of_the_layout_does_what_it_is_called() {
+async fn layout_routes_apply_the_matching_change() {
     let wishes = r#"{"wishes":[{"add":{"node":"n4"}},{"set":{"node":"n1","capacity":"4TiB"}}]}"#;
-    for (path, body, wanted) in [
+    for (path, body, expected) in [
         ("/v1/layout/stage", wishes, "Add { node: \\\"n4\\\" }"),
         ("/v1/layout/stage", wishes, "capacity: Some(ByteCount(4398046511104)), zone: None"),
         ("/v1/layout/commit", "{}", "force: false"),
@@ -371,15 +371,15 @@ async fn each_route_of_the_layout_does_what_it_is_called() {
         ("/v1/layout/cancel", "{}", "\"Cancel"),
         ("/v1/layout/cancel", r#"{"force":true}"#, "ForceCancel"),
     ] {
-        let (status, answer) = ask(Method::POST, path, Some("right"), body).await;
+        let (status, response) = send(Method::POST, path, Some("right"), body).await;
 
-        assert_eq!(status, StatusCode::OK, "{path}: {answer}");
-        assert!(answer.contains(wanted), "{path}: {answer}");
+        assert_eq!(status, StatusCode::OK, "{path}: {response}");
+        assert!(response.contains(expected), "{path}: {response}");
     }
 }
 
 #[tokio::test]
-async fn a_key_to_locate_may_hold_any_character() {
+async fn locate_decodes_percent_encoded_keys() {
     let (_, body) = get("/v1/locate?bucket=b&key=a%2Fb%20%26c%3D%C3%A9", Some("right")).await;
 
     let location: Location = serde_json::from_str(&body).unwrap();
@@ -387,7 +387,7 @@ async fn a_key_to_locate_may_hold_any_character() {
 }
 
 #[test]
-fn secrets_do_not_show_when_printed_for_debugging() {
+fn debug_output_omits_the_secret() {
     let request = CreateKeyRequest {
         name: "app".to_owned(),
         access_key_id: None,

@@ -2,17 +2,17 @@
 
 use clap::Subcommand;
 
-use crate::admin::{BucketInfo, CreateBucketRequest, NOBODY, SetBucketRequest};
+use crate::admin::{BucketInfo, CreateBucketRequest, OPERATOR_OWNER_ID, SetBucketRequest};
 use crate::client::encode_component;
 use crate::registry::settings::{KvMode, StorageAmount, StorageClass};
 use crate::replication::Level;
 use crate::types::{ByteCount, counted};
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::key::rights;
 use super::report::Report;
-use super::table::{Table, moment};
+use super::table::{Table, format_time};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum BucketCommand {
@@ -32,7 +32,7 @@ pub(super) enum BucketCommand {
         owner: Option<String>,
         /// How the key-value API handles concurrent writes to a key; cannot be changed later
         #[arg(long, value_enum, default_value = "siblings")]
-        kv: Kv,
+        kv: KvModeArg,
     },
     /// List all buckets
     List,
@@ -54,7 +54,7 @@ pub(super) enum BucketCommand {
         #[arg(long, group = "changes")]
         class: Option<StorageClass>,
         #[command(flatten)]
-        quota: Limits,
+        quota: QuotaArgs,
     },
     /// Delete an empty bucket
     Delete {
@@ -65,16 +65,16 @@ pub(super) enum BucketCommand {
 
 /// Quota flags for a bucket or an account.
 #[derive(clap::Args, Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct QuotaArgs {
     /// Maximum total size, such as 100GiB; "none" removes the limit
-    #[arg(long, group = "changes", value_name = "BYTES", value_parser = bytes_or_none)]
+    #[arg(long, group = "changes", value_name = "BYTES", value_parser = parse_byte_limit)]
     pub(super) quota: Option<u64>,
     /// Maximum number of objects, counting every version; "none" removes the limit
-    #[arg(long, group = "changes", value_name = "COUNT", value_parser = count_or_none)]
+    #[arg(long, group = "changes", value_name = "COUNT", value_parser = parse_count_limit)]
     pub(super) max_objects: Option<u64>,
 }
 
-fn bytes_or_none(text: &str) -> Result<u64, String> {
+fn parse_byte_limit(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         text => match text.parse::<ByteCount>() {
@@ -84,7 +84,7 @@ fn bytes_or_none(text: &str) -> Result<u64, String> {
     }
 }
 
-fn count_or_none(text: &str) -> Result<u64, String> {
+fn parse_count_limit(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         text => text.parse().map_err(|_| {
@@ -95,18 +95,18 @@ fn count_or_none(text: &str) -> Result<u64, String> {
 
 /// Command-line form of [`KvMode`].
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
-pub(super) enum Kv {
+pub(super) enum KvModeArg {
     /// Keep concurrent values as siblings, so that keys are always writable
     Siblings,
     /// Keep one value per key, with linearizable access and compare-and-swap
     Strong,
 }
 
-impl From<Kv> for KvMode {
-    fn from(kv: Kv) -> Self {
+impl From<KvModeArg> for KvMode {
+    fn from(kv: KvModeArg) -> Self {
         match kv {
-            Kv::Siblings => Self::Siblings,
-            Kv::Strong => Self::Strong,
+            KvModeArg::Siblings => Self::Siblings,
+            KvModeArg::Strong => Self::Strong,
         }
     }
 }
@@ -115,32 +115,32 @@ impl From<Kv> for KvMode {
 pub(super) async fn run(
     admin: &AdminClient,
     command: BucketCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     match command {
         BucketCommand::Create { name, level, n, owner, kv } => {
             let request = CreateBucketRequest { name, level, n, owner, kv: kv.into() };
             let bucket: BucketInfo = admin.post("/v1/buckets", &request).await?;
-            Report::of(output, &bucket, render_one)
+            Report::formatted(output, &bucket, render_bucket)
         }
         BucketCommand::List => {
             let buckets: Vec<BucketInfo> = admin.get("/v1/buckets").await?;
-            Report::of(output, &buckets, |buckets| render_all(buckets))
+            Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
             let bucket: BucketInfo = admin.get(&path(&name)).await?;
-            Report::of(output, &bucket, render_one)
+            Report::formatted(output, &bucket, render_bucket)
         }
         BucketCommand::Set { name, level, class, quota } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
             let bucket: BucketInfo = admin.patch(&path(&name), &request).await?;
-            let render = if level.is_some() { render_set } else { render_one };
-            Report::of(output, &bucket, render)
+            let render = if level.is_some() { render_level_change } else { render_bucket };
+            Report::formatted(output, &bucket, render)
         }
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
-            Report::of(output, &serde_json::json!({ "deleted": name }), |_| {
+            Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {
                 format!("Deleted bucket {name}.\n")
             })
         }
@@ -151,7 +151,7 @@ fn path(name: &str) -> String {
     format!("/v1/buckets/{}", encode_component(name))
 }
 
-fn render_all(buckets: &[BucketInfo]) -> String {
+fn render_buckets(buckets: &[BucketInfo]) -> String {
     if buckets.is_empty() {
         return "There are no buckets.\nNext: quorate bucket create NAME\n".to_owned();
     }
@@ -164,7 +164,7 @@ fn render_all(buckets: &[BucketInfo]) -> String {
             bucket.r.to_string(),
             bucket.w.to_string(),
             bucket.index_shards.to_string(),
-            moment(bucket.created_unix_ms),
+            format_time(bucket.created_unix_ms),
             bucket.owner_id.clone(),
         ]);
     }
@@ -172,7 +172,7 @@ fn render_all(buckets: &[BucketInfo]) -> String {
 }
 
 /// Describes a bucket's key-value mode.
-const fn kept(kv: KvMode) -> &'static str {
+const fn describe_kv_mode(kv: KvMode) -> &'static str {
     match kv {
         KvMode::Siblings => "siblings: concurrent writes are all kept",
         KvMode::Strong => "strong: one value per key, linearizable, with compare-and-swap",
@@ -180,7 +180,7 @@ const fn kept(kv: KvMode) -> &'static str {
 }
 
 /// Renders the details of one bucket.
-pub(super) fn render_one(bucket: &BucketInfo) -> String {
+pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
@@ -195,16 +195,16 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
         ),
         ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),
         ("Quota", bucket.quota.to_string()),
-        ("KV mode", kept(bucket.kv).to_owned()),
+        ("KV mode", describe_kv_mode(bucket.kv).to_owned()),
         ("Epoch", bucket.epoch.to_string()),
         ("Index shards", bucket.index_shards.to_string()),
-        ("Created", moment(bucket.created_unix_ms)),
+        ("Created", format_time(bucket.created_unix_ms)),
         ("Owner", bucket.owner_id.clone()),
         ("Public", if bucket.public { "yes, through its policy or ACL" } else { "no" }.into()),
         ("ID", bucket.id.to_string()),
     ];
     let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
-    let holds = bucket.holds.map_or_else(String::new, |StorageAmount { bytes, objects }| {
+    let usage = bucket.holds.map_or_else(String::new, |StorageAmount { bytes, objects }| {
         format!("  {:<13} {} in {}\n", "Usage", ByteCount(bytes), counted(objects, "object"))
     });
     let uploads =
@@ -213,18 +213,20 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
             let (parts, uploads) = (counted(open.parts, "part"), counted(open.uploads, "upload"));
             format!("  {:<13} {bytes} in {parts} of {uploads}\n", "Open uploads")
         });
-    let to_reencode = bucket.to_reencode.filter(|left| left.objects > 0).map(|left| {
-        let objects = counted(left.objects, "object");
-        format!("  {:<13} {} in {objects}\n", "To re-encode", ByteCount(left.bytes))
-    });
-    let holds = holds + &to_reencode.unwrap_or_default();
+    let to_reencode =
+        bucket.to_reencode.filter(|remaining| remaining.objects > 0).map(|remaining| {
+            let objects = counted(remaining.objects, "object");
+            format!("  {:<13} {} in {objects}\n", "To re-encode", ByteCount(remaining.bytes))
+        });
+    let usage = usage + &to_reencode.unwrap_or_default();
     let grants = bucket.grants.iter().map(|grant| {
         let name = grant.name.as_deref().unwrap_or("a deleted credential");
         let key = grant.access_key_id.as_deref().unwrap_or("-");
         format!("  {:<13} {} to {name} ({key})\n", "Granted", rights(&grant.rights))
     });
     let grants: String = grants.collect();
-    let is_unused = bucket.owner_id == NOBODY && bucket.grants.is_empty() && !bucket.public;
+    let is_unused =
+        bucket.owner_id == OPERATOR_OWNER_ID && bucket.grants.is_empty() && !bucket.public;
     let next = match is_unused {
         true => format!(
             "The bucket has no owner, so no credential can use it yet.\n\
@@ -233,12 +235,12 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
         ),
         false => String::new(),
     };
-    format!("Bucket {}\n{}{holds}{uploads}{grants}{next}", bucket.name, lines.concat())
+    format!("Bucket {}\n{}{usage}{uploads}{grants}{next}", bucket.name, lines.concat())
 }
 
 /// Renders a bucket after a change of its consistency level.
-fn render_set(bucket: &BucketInfo) -> String {
-    let mut text = render_one(bucket);
+fn render_level_change(bucket: &BucketInfo) -> String {
+    let mut text = render_bucket(bucket);
     text.push_str(
         "All replicas now reject writes that started at the old level. Writes acknowledged \
          earlier may be missing from some replicas\n\

@@ -10,12 +10,12 @@ use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
 use crate::membership::Liveness;
 use crate::topology::PlanReport;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
-use super::layout::{committed, render_plan};
-use super::node::{check_unchanged, is_agreed, refusal};
+use super::layout::{render_plan, report_commit};
+use super::node::{check_unchanged, confirm, dangerous_plan_error};
 use super::report::Report;
-use super::transfers::Waiting;
+use super::transfers::WaitArgs;
 
 #[derive(Args, Debug)]
 pub(super) struct CancelArgs {
@@ -29,7 +29,7 @@ pub(super) struct CancelArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitArgs,
 }
 
 /// Runs `quorate layout cancel`. A safe cancellation never prompts, so scripts do not need `--yes`
@@ -37,10 +37,10 @@ pub(super) struct CancelArgs {
 pub(super) async fn run(
     admin: &AdminClient,
     args: CancelArgs,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     match preview(admin).await {
-        Ok(plan) if args.dry_run => return Report::of(output, &plan, render_plan),
+        Ok(plan) if args.dry_run => return Report::formatted(output, &plan, render_plan),
         Ok(plan) => review(admin, &plan, &args).await?,
         Err(error) if is_unknown_route(&error) && !args.dry_run => {
             review_without_plan(admin, &args).await?;
@@ -48,7 +48,7 @@ pub(super) async fn run(
         Err(error) => return Err(error),
     }
     let layout = admin.post("/v1/layout/cancel", &CommitRequest { force: args.force }).await?;
-    committed(admin, layout, &args.waiting, output).await
+    report_commit(admin, layout, &args.waiting, output).await
 }
 
 async fn preview(admin: &AdminClient) -> anyhow::Result<PlanReport> {
@@ -65,10 +65,10 @@ async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> an
         return Ok(());
     }
     if !args.force {
-        return Err(refusal(admin, plan).await.into());
+        return Err(dangerous_plan_error(admin, plan).await.into());
     }
     if !args.yes && std::io::stdin().is_terminal() {
-        if !is_agreed()? {
+        if !confirm()? {
             bail!("aborted; nothing was changed");
         }
         check_unchanged(plan, &preview(admin).await?)?;

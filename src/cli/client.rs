@@ -16,7 +16,7 @@ use crate::client::{
 use crate::env::OsClock;
 use crate::node::config::Secret;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Client for the admin API of one node.
 pub(super) struct AdminClient {
@@ -43,17 +43,20 @@ impl AdminClient {
             None => Authorization::Nobody,
         };
         let clock = Arc::new(OsClock::new());
-        Ok(Self { endpoint, client: Client::new(authorization, &Trust::Nobody, clock, PATIENCE)? })
+        Ok(Self {
+            endpoint,
+            client: Client::new(authorization, &Trust::Nobody, clock, REQUEST_TIMEOUT)?,
+        })
     }
 
     /// Returns this client with a different response timeout.
-    pub(super) fn patient(self, patience: Duration) -> Self {
-        Self { client: self.client.patient(patience), ..self }
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { client: self.client.patient(timeout), ..self }
     }
 
     /// Sends a GET request to `path` and parses the JSON response.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        self.read(self.ask(Method::GET, path, Bytes::new()).await?)
+        self.parse_response(self.request_body(Method::GET, path, Bytes::new()).await?)
     }
 
     /// Sends `body` as JSON in a POST request and parses the JSON response.
@@ -63,7 +66,7 @@ impl AdminClient {
         body: &B,
     ) -> anyhow::Result<T> {
         let body = serde_json::to_vec(body)?;
-        self.read(self.ask(Method::POST, path, body.into()).await?)
+        self.parse_response(self.request_body(Method::POST, path, body.into()).await?)
     }
 
     /// Sends `body` as JSON in a PATCH request and parses the JSON response.
@@ -73,29 +76,29 @@ impl AdminClient {
         body: &B,
     ) -> anyhow::Result<T> {
         let body = serde_json::to_vec(body)?;
-        self.read(self.ask(Method::PATCH, path, body.into()).await?)
+        self.parse_response(self.request_body(Method::PATCH, path, body.into()).await?)
     }
 
     /// Sends a DELETE request to `path`.
     pub(super) async fn delete(&self, path: &str) -> anyhow::Result<()> {
-        self.ask(Method::DELETE, path, Bytes::new()).await.map(drop)
+        self.request_body(Method::DELETE, path, Bytes::new()).await.map(drop)
     }
 
     /// Runs the health check at `path`. If the check fails, the error gives the reason.
     pub(super) async fn probe(&self, path: &str) -> anyhow::Result<()> {
-        let answer = self.exchange(Method::GET, path, Bytes::new()).await?;
-        match String::from_utf8_lossy(&answer.body).trim() {
-            _ if answer.status.is_success() => Ok(()),
+        let response = self.send(Method::GET, path, Bytes::new()).await?;
+        match String::from_utf8_lossy(&response.body).trim() {
+            _ if response.status.is_success() => Ok(()),
             // An empty or markup body may come from a server that is not Quorate.
-            said if said.is_empty() || said.starts_with('<') => {
-                bail!("{} returned {} for {path}", self.endpoint, answer.status)
+            message if message.is_empty() || message.starts_with('<') => {
+                bail!("{} returned {} for {path}", self.endpoint, response.status)
             }
-            said => bail!("{said}"),
+            message => bail!("{message}"),
         }
     }
 
-    fn read<T: DeserializeOwned>(&self, answer: Bytes) -> anyhow::Result<T> {
-        serde_json::from_slice(&answer).with_context(|| {
+    fn parse_response<T: DeserializeOwned>(&self, response: Bytes) -> anyhow::Result<T> {
+        serde_json::from_slice(&response).with_context(|| {
             format!(
                 "cannot parse the response from {}; the node may run a different release",
                 self.endpoint
@@ -104,46 +107,41 @@ impl AdminClient {
     }
 
     /// Sends a request and returns the response body, or the API's error if the request failed.
-    async fn ask(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Bytes> {
-        let answer = self.exchange(method, path, body).await?;
-        if answer.status.is_success() {
-            return Ok(answer.body);
+    async fn request_body(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Bytes> {
+        let response = self.send(method, path, body).await?;
+        if response.status.is_success() {
+            return Ok(response.body);
         }
-        match serde_json::from_slice::<AdminError>(&answer.body) {
+        match serde_json::from_slice::<AdminError>(&response.body) {
             Ok(error) => Err(error.into()),
             Err(_) => {
                 bail!(
                     "{} returned {}; check that this URL points to the admin API",
                     self.endpoint,
-                    answer.status
+                    response.status
                 )
             }
         }
     }
 
-    async fn exchange(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-    ) -> anyhow::Result<HttpResponse> {
+    async fn send(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<HttpResponse> {
         let call = ClientRequest {
             method: method.clone(),
             target: path.to_owned(),
             headers: vec![("content-type", "application/json".to_owned())],
             body: body.into(),
         };
-        self.client.ask(&self.endpoint, call).await.map_err(|silence| {
+        self.client.ask(&self.endpoint, call).await.map_err(|error| {
             let next = "start a node with 'quorate server', or select a running node with \
                         --admin-url or QUORATE_ADMIN_URL";
-            unheard(&silence, (&self.endpoint, &method), ("the admin API", next))
+            transport_error(&error, (&self.endpoint, &method), ("the admin API", next))
         })
     }
 }
 
 /// Returns the text to append to an error when the outcome of the request is unknown. The text is
 /// empty for read-only methods.
-pub(super) fn in_doubt(method: &Method) -> &'static str {
+pub(super) fn unknown_outcome_note(method: &Method) -> &'static str {
     match method.is_safe() {
         true => "",
         false => {
@@ -155,22 +153,22 @@ pub(super) fn in_doubt(method: &Method) -> &'static str {
 
 /// Builds the error for a request to `api` that got no response. `next` is the remedy to suggest if
 /// the endpoint is unreachable.
-pub(super) fn unheard(
-    silence: &TransportError,
+pub(super) fn transport_error(
+    error: &TransportError,
     (endpoint, method): (&Endpoint, &Method),
     (api, next): (&str, &str),
 ) -> anyhow::Error {
-    match silence {
+    match error {
         TransportError::Unreached(cause) => {
             anyhow!("cannot reach {api} at {endpoint}: {cause}\nNext: {next}")
         }
-        TransportError::Odd(_) => anyhow!("{silence}"),
+        TransportError::Odd(_) => anyhow!("{error}"),
         // The server continues an operation even after the client stops waiting.
-        TransportError::TooLate(patience) => {
-            anyhow!("{endpoint} did not respond within {patience:?}{}", in_doubt(method))
+        TransportError::TooLate(timeout) => {
+            anyhow!("{endpoint} did not respond within {timeout:?}{}", unknown_outcome_note(method))
         }
         TransportError::BrokenOff(_) | TransportError::CutShort(_) => {
-            anyhow!("{endpoint}: {silence}{}", in_doubt(method))
+            anyhow!("{endpoint}: {error}{}", unknown_outcome_note(method))
         }
     }
 }
@@ -183,7 +181,7 @@ mod tests {
     use super::AdminClient;
 
     #[test]
-    fn an_admin_url_needs_no_scheme() {
+    fn admin_url_scheme_is_optional() {
         let base = |url| AdminClient::new(url, None).map(|client| client.endpoint.to_string());
 
         assert_eq!(base("localhost:9001").unwrap(), "http://localhost:9001");
@@ -192,16 +190,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_that_was_not_answered_in_time_is_said_to_be_possible_still() {
+    async fn timed_out_write_reports_unknown_outcome() {
         // This listener accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", silent.local_addr().unwrap());
-        let client = AdminClient::new(&url, None).unwrap().patient(Duration::from_millis(50));
+        let client = AdminClient::new(&url, None).unwrap().with_timeout(Duration::from_millis(50));
 
-        let deleted = client.delete("/v1/buckets/b").await.unwrap_err().to_string();
-        let read = client.get::<serde_json::Value>("/v1/buckets").await.unwrap_err().to_string();
+        let delete_error = client.delete("/v1/buckets/b").await.unwrap_err().to_string();
+        let get_error =
+            client.get::<serde_json::Value>("/v1/buckets").await.unwrap_err().to_string();
 
-        assert!(deleted.contains("did not respond") && deleted.contains("may still take effect"));
-        assert!(read.contains("did not respond") && !read.contains("may still take effect"));
+        assert!(
+            delete_error.contains("did not respond")
+                && delete_error.contains("may still take effect")
+        );
+        assert!(
+            get_error.contains("did not respond") && !get_error.contains("may still take effect")
+        );
     }
 }

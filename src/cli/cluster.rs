@@ -10,12 +10,12 @@ use crate::admin::{ClusterStatus, InitReport, InitRequest};
 use crate::env::{Clock, OsClock};
 use crate::membership::Liveness;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
 
 /// Interval between status polls while the cluster is being initialized.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ClusterCommand {
@@ -36,32 +36,32 @@ pub(super) enum ClusterCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: ClusterCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let ClusterCommand::Init { expect, wait } = command;
     let request = InitRequest { expect, wait_seconds: wait };
-    let made: InitReport = tokio::select! {
-        made = admin.post("/v1/cluster/init", &request) => made?,
-        never = tell_who_is_missing(admin, expect) => match never {},
+    let report: InitReport = tokio::select! {
+        report = admin.post("/v1/cluster/init", &request) => report?,
+        never = report_missing_nodes(admin, expect) => match never {},
     };
-    Report::of(output, &made, initialized)
+    Report::formatted(output, &report, render_init_report)
 }
 
 /// Polls the cluster and reports on stderr which nodes are up and how many are missing, whenever
 /// that changes.
-async fn tell_who_is_missing(admin: &AdminClient, expected: u32) -> Infallible {
+async fn report_missing_nodes(admin: &AdminClient, expected: u32) -> Infallible {
     let clock = OsClock::new();
-    let mut told = None;
+    let mut last_line = None;
     loop {
-        clock.sleep(LOOK_EVERY).await;
+        clock.sleep(POLL_INTERVAL).await;
         let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { continue };
-        let line = waiting(&status, expected);
-        if line != told {
-            told = line;
+        let line = waiting_line(&status, expected);
+        if line != last_line {
+            last_line = line;
             drop(writeln!(
                 std::io::stderr(),
                 "{}",
-                told.as_deref().unwrap_or("all expected nodes are up")
+                last_line.as_deref().unwrap_or("all expected nodes are up")
             ));
         }
     }
@@ -69,7 +69,7 @@ async fn tell_who_is_missing(admin: &AdminClient, expected: u32) -> Infallible {
 
 /// Returns a line that lists the nodes that are up and counts the missing ones, or `None` if no
 /// node is missing.
-fn waiting(status: &ClusterStatus, expected: u32) -> Option<String> {
+fn waiting_line(status: &ClusterStatus, expected: u32) -> Option<String> {
     let up = status.nodes.iter().filter(|node| node.liveness == Liveness::Up);
     let up: Vec<String> = up.map(|node| format!("{} at {}", node.name, node.address)).collect();
     let missing = usize::try_from(expected).ok()?.checked_sub(up.len()).filter(|n| *n > 0)?;
@@ -82,48 +82,49 @@ fn waiting(status: &ClusterStatus, expected: u32) -> Option<String> {
 }
 
 /// Returns the request timeout for `command`.
-pub(super) fn patience(command: &ClusterCommand) -> Duration {
+pub(super) fn request_timeout(command: &ClusterCommand) -> Duration {
     let ClusterCommand::Init { wait, .. } = command;
     // The nodes need extra time to sync the layout to disk after they have discovered each other.
     Duration::from_secs(u64::from(*wait) + 30)
 }
 
-fn initialized(made: &InitReport) -> String {
-    let stored = match made.missed.is_empty() {
+fn render_init_report(report: &InitReport) -> String {
+    let stored = match report.missed.is_empty() {
         true => "is stored durably on every node".to_owned(),
         false => {
-            format!("is active, but these nodes did not confirm it: {}", made.missed.join(", "))
+            format!("is active, but these nodes did not confirm it: {}", report.missed.join(", "))
         }
     };
     format!(
         "Cluster {} has {} node{}: {}. Layout version {} {stored}.\n\
          Next: quorate key create NAME\n",
-        made.cluster_id,
-        made.nodes.len(),
-        if made.nodes.len() == 1 { "" } else { "s" },
-        made.nodes.join(", "),
-        made.layout_version
+        report.cluster_id,
+        report.nodes.len(),
+        if report.nodes.len() == 1 { "" } else { "s" },
+        report.nodes.join(", "),
+        report.layout_version
     )
 }
 
 #[cfg(test)]
 mod tests {
-    use super::initialized;
+    use super::render_init_report;
     use crate::admin::InitReport;
     use crate::types::ClusterId;
 
     #[test]
-    fn a_layout_is_said_to_be_stored_where_it_is_known_to_be() {
-        let made = |missed: &[&str]| InitReport {
+    fn init_output_names_nodes_that_did_not_confirm_the_layout() {
+        let report = |missed: &[&str]| InitReport {
             cluster_id: ClusterId::from_bytes([1; 16]),
             layout_version: 1,
             nodes: vec!["n1".to_owned(), "n2".to_owned()],
             missed: missed.iter().map(|missed| (*missed).to_owned()).collect(),
         };
 
-        assert!(initialized(&made(&[])).contains("on every node"));
+        assert!(render_init_report(&report(&[])).contains("on every node"));
         assert!(
-            initialized(&made(&["n2 (no answer)"])).contains("did not confirm it: n2 (no answer)")
+            render_init_report(&report(&["n2 (no answer)"]))
+                .contains("did not confirm it: n2 (no answer)")
         );
     }
 }

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use crate::node::config::{ConfigError, with_minio_env_file};
 use crate::node::preflight;
 
-use super::place::Place;
+use super::config_source::ConfigSource;
 use super::report::Report;
 
 #[derive(Subcommand, Debug)]
@@ -46,10 +46,10 @@ pub(super) fn overrides(
 /// Runs `quorate config`.
 pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
     let ConfigCommand::Check { file } = command;
-    let config = Place::of_file(file.clone()).settle_for_start()?.config;
-    let faults = preflight(&config).await;
-    if !faults.is_empty() {
-        return Err(ConfigError::Unusable(faults).into());
+    let config = ConfigSource::from_file(file.clone()).resolve_for_start()?.config;
+    let problems = preflight(&config).await;
+    if !problems.is_empty() {
+        return Err(ConfigError::Unusable(problems).into());
     }
     let mut text = format!("{} is valid. Effective settings:\n", file.display());
     for (setting, value) in config.understood() {
@@ -67,16 +67,16 @@ mod tests {
     use super::overrides;
 
     #[test]
-    fn a_variable_of_another_program_that_is_no_text_is_left_alone() {
+    fn unrelated_non_utf8_variable_is_ignored() {
         let variable =
             |name: &str, value: &[u8]| (OsString::from(name), OsString::from_vec(value.to_owned()));
         let others = [variable("GREETING", b"gr\xfc\xdfe"), variable("QUORATE_S3__REGION", b"eu")];
         let ours = [variable("QUORATE_NODE__DATA_DIR", b"/srv/\xfc")];
 
         let found: Vec<(String, String)> = overrides(others.into_iter()).unwrap().collect();
-        let refusal = overrides(ours.into_iter()).err().unwrap().to_string();
+        let error = overrides(ours.into_iter()).err().unwrap().to_string();
 
         assert_eq!(found, [("QUORATE_S3__REGION".to_owned(), "eu".to_owned())]);
-        assert!(refusal.contains("QUORATE_NODE__DATA_DIR"), "{refusal}");
+        assert!(error.contains("QUORATE_NODE__DATA_DIR"), "{error}");
     }
 }

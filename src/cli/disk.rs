@@ -9,13 +9,13 @@ use crate::env::{Clock, OsClock};
 use crate::node::config::parse_duration;
 use crate::store::DiskCondition;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, or_dash};
 
 const PATH: &str = "/v1/disks";
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum DiskCommand {
@@ -52,10 +52,10 @@ pub(super) enum DiskCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: DiskCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (change, wait, timeout) = match command {
-        DiskCommand::List => return Report::of(output, &admin.get(PATH).await?, render),
+        DiskCommand::List => return Report::formatted(output, &admin.get(PATH).await?, render),
         DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
         DiskCommand::Retire { disk, wait, timeout, .. } => {
             (DiskChange::Retire(disk), wait, timeout)
@@ -69,12 +69,12 @@ pub(super) async fn run(
     let deadline = timeout.map(|timeout| clock.monotonic() + timeout);
     while wait && report.disks.iter().any(|disk| disk.state == DiskCondition::Retiring) {
         if deadline.is_some_and(|deadline| clock.monotonic() >= deadline) {
-            return Ok(Report::of(output, &report, render)?.exit(Exit::Warn));
+            return Ok(Report::formatted(output, &report, render)?.exit(Exit::Warn));
         }
-        clock.sleep(LOOK_EVERY).await;
+        clock.sleep(POLL_INTERVAL).await;
         report = admin.get(PATH).await?;
     }
-    Report::of(output, &report, render)
+    Report::formatted(output, &report, render)
 }
 
 fn render(report: &DisksReport) -> String {
@@ -107,7 +107,7 @@ fn render(report: &DisksReport) -> String {
 
 /// Describes a disk's problem and its remedy. Returns an empty string if no action is needed.
 fn note(disk: &DiskInfo) -> String {
-    let what = disk.reason.as_deref().unwrap_or(disk.state.name());
-    let note = |next| format!("\n{}: {what}\nNext: {next}\n", disk.folder);
+    let problem = disk.reason.as_deref().unwrap_or(disk.state.name());
+    let note = |next| format!("\n{}: {problem}\nNext: {next}\n", disk.folder);
     disk.next.as_ref().map(note).unwrap_or_default()
 }

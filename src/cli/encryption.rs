@@ -14,10 +14,10 @@ use crate::catalog::{Dependents, KeyGeneration, KeySource};
 use crate::registry::KeyName;
 use crate::types::counted;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, moment};
+use super::table::{Table, format_time};
 
 /// Timeout for a full usage count. A count reads every record on every node, and `retire` counts
 /// twice.
@@ -25,9 +25,9 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
 /// Time limit, in seconds, for the usage count of `list` without `--full`.
 const QUICK_COUNT_SECONDS: u32 = 5;
 /// Maximum number of rewrap passes over one bucket. Each pass verifies the previous pass.
-const PASSES_MAX: usize = 5;
+const MAX_PASSES: usize = 5;
 /// Maximum number of failures listed in table output.
-const FAILURES_SHOWN: usize = 20;
+const MAX_FAILURES_SHOWN: usize = 20;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum EncryptionCommand {
@@ -75,7 +75,7 @@ pub(super) enum EncryptionCommand {
 
 /// Totals of a rewrap.
 #[derive(Debug, Default, Serialize)]
-struct Total {
+struct RewrapTotals {
     seen: u64,
     rewrapped: u64,
     left: BTreeSet<String>,
@@ -83,7 +83,7 @@ struct Total {
 
 /// The output of `list`.
 #[derive(Serialize)]
-struct Listing {
+struct KeyListing {
     #[serde(flatten)]
     encryption: EncryptionReport,
     usage: KeyUsageReport,
@@ -93,22 +93,26 @@ struct Listing {
 pub(super) async fn run(
     admin: AdminClient,
     command: EncryptionCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let change = match command {
-        EncryptionCommand::List { full } => return list(admin, full.then_some(Full), output).await,
+        EncryptionCommand::List { full } => {
+            return list(admin, full.then_some(FullCount), output).await;
+        }
         EncryptionCommand::Rewrap { bucket } => {
             let total = rewrap(&admin, bucket).await?;
             let exit = if total.left.is_empty() { Exit::Ok } else { Exit::Failed };
-            return Ok(Report::of(output, &total, render_total)?.exit(exit));
+            return Ok(Report::formatted(output, &total, render_total)?.exit(exit));
         }
         EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
             // Nodes that run an earlier release lack this route, so they cannot retire a generation
             // without counting its dependents.
             let request = RetireRequest { name, generation, force: lose_what_it_opens };
-            let admin = admin.patient(COUNT_TIMEOUT);
+            let admin = admin.with_timeout(COUNT_TIMEOUT);
             let report: RetireReport = admin.post("/v1/encryption/retire", &request).await?;
-            return Report::of(output, &report, |report| render_retired(&request, &report.lost));
+            return Report::formatted(output, &report, |report| {
+                render_retired(&request, &report.lost)
+            });
         }
         EncryptionCommand::On => EncryptionChange::EncryptAll(true),
         EncryptionCommand::Off => EncryptionChange::EncryptAll(false),
@@ -116,17 +120,21 @@ pub(super) async fn run(
         EncryptionCommand::Rotate { name } => EncryptionChange::Rotate { name },
     };
     let report: EncryptionReport = admin.post("/v1/encryption", &change).await?;
-    Report::of(output, &report, render)
+    Report::formatted(output, &report, render)
 }
 
 /// The `--full` flag of `list`.
 #[derive(Clone, Copy)]
-struct Full;
+struct FullCount;
 
-async fn list(admin: AdminClient, full: Option<Full>, output: Output) -> anyhow::Result<Report> {
+async fn list(
+    admin: AdminClient,
+    full: Option<FullCount>,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
     let encryption: EncryptionReport = admin.get("/v1/encryption").await?;
     let usage = match full {
-        Some(Full) => admin.patient(COUNT_TIMEOUT).get("/v1/encryption/usage").await?,
+        Some(FullCount) => admin.with_timeout(COUNT_TIMEOUT).get("/v1/encryption/usage").await?,
         // The keys are still listed if the count fails, as it does on a node that runs an earlier
         // release.
         None => {
@@ -138,13 +146,13 @@ async fn list(admin: AdminClient, full: Option<Full>, output: Output) -> anyhow:
     };
     // A script that relies on a full count must be able to detect an incomplete count.
     let exit = if full.is_some() && !usage.gaps.is_empty() { Exit::Warn } else { Exit::Ok };
-    let report = Report::of(output, &Listing { encryption, usage }, |listing| {
+    let report = Report::formatted(output, &KeyListing { encryption, usage }, |listing| {
         render_listing(listing, full)
     })?;
     Ok(report.exit(exit))
 }
 
-async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<Total> {
+async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<RewrapTotals> {
     let is_for_all = bucket.is_none();
     let is_deleted = |error: &anyhow::Error| {
         error.downcast_ref::<AdminError>().is_some_and(|error| error.code == ErrorKind::NotFound)
@@ -156,12 +164,12 @@ async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<T
             all.into_iter().map(|bucket| bucket.name).collect()
         }
     };
-    let mut total = Total::default();
+    let mut total = RewrapTotals::default();
     for bucket in buckets {
-        let mut pass = Total::default();
-        for _ in 0..PASSES_MAX {
+        let mut pass = RewrapTotals::default();
+        for _ in 0..MAX_PASSES {
             pass = match rewrap_pass(admin, &bucket).await {
-                Err(error) if is_for_all && is_deleted(&error) => Total::default(),
+                Err(error) if is_for_all && is_deleted(&error) => RewrapTotals::default(),
                 pass => pass?,
             };
             total.rewrapped += pass.rewrapped;
@@ -179,8 +187,8 @@ async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<T
     Ok(total)
 }
 
-async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<Total> {
-    let (mut pass, mut after) = (Total::default(), None);
+async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<RewrapTotals> {
+    let (mut pass, mut after) = (RewrapTotals::default(), None);
     loop {
         let request = RewrapRequest { bucket: bucket.to_owned(), after };
         let page: RewrapReport = admin.post("/v1/encryption/rewrap", &request).await?;
@@ -198,18 +206,18 @@ fn indented(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
     lines.map(|line| format!("  {}\n", line.as_ref())).collect()
 }
 
-fn render_total(total: &Total) -> String {
-    let Total { seen, rewrapped, left } = total;
+fn render_total(total: &RewrapTotals) -> String {
+    let RewrapTotals { seen, rewrapped, left } = total;
     let mut text = format!("Checked {} and rewrapped {rewrapped}.\n", counted(*seen, "record"));
     if left.is_empty() {
         return text + "Every checked record uses the current generation of its key.\n";
     }
     text.push_str("The rewrap is incomplete:\n");
-    text.push_str(&indented(left.iter().take(FAILURES_SHOWN)));
-    if left.len() > FAILURES_SHOWN {
+    text.push_str(&indented(left.iter().take(MAX_FAILURES_SHOWN)));
+    if left.len() > MAX_FAILURES_SHOWN {
         text.push_str(&format!(
             "  and {} more (use -o json to list all)\n",
-            left.len() - FAILURES_SHOWN
+            left.len() - MAX_FAILURES_SHOWN
         ));
     }
     text + "Next: fix these problems and run 'quorate encryption rewrap' again\n"
@@ -262,7 +270,7 @@ fn render(report: &EncryptionReport) -> String {
         table.row([
             key.name.to_string(),
             key.generation.to_string(),
-            moment(key.created_unix_ms),
+            format_time(key.created_unix_ms),
             newest.to_owned(),
         ]);
     }
@@ -271,7 +279,7 @@ fn render(report: &EncryptionReport) -> String {
 }
 
 /// One row of the key listing.
-struct Line {
+struct GenerationRow {
     created: String,
     state: &'static str,
     dependents: Dependents,
@@ -279,11 +287,17 @@ struct Line {
 
 /// Returns a row for each of the cluster's key generations, and for every other generation that
 /// records depend on.
-fn lines_of(Listing { encryption, usage }: &Listing) -> BTreeMap<KeyGeneration, Line> {
+fn generation_rows(
+    KeyListing { encryption, usage }: &KeyListing,
+) -> BTreeMap<KeyGeneration, GenerationRow> {
     let mut lines = BTreeMap::new();
     for key in &encryption.keys {
         let state = if key.is_newest { "current" } else { "old" };
-        let line = Line { created: moment(key.created_unix_ms), state, dependents: <_>::default() };
+        let line = GenerationRow {
+            created: format_time(key.created_unix_ms),
+            state,
+            dependents: <_>::default(),
+        };
         lines.insert(KeyGeneration::of_cluster(key.name.clone(), key.generation), line);
     }
     for used in &usage.in_use {
@@ -291,15 +305,15 @@ fn lines_of(Listing { encryption, usage }: &Listing) -> BTreeMap<KeyGeneration, 
             KeySource::Cluster => "UNREADABLE",
             KeySource::Vault => "in Vault",
         };
-        let unlisted = Line { created: "-".to_owned(), state, dependents: <_>::default() };
+        let unlisted = GenerationRow { created: "-".to_owned(), state, dependents: <_>::default() };
         let line = lines.entry(used.key.clone()).or_insert(unlisted);
         line.dependents = line.dependents.summed_with(used.dependents);
     }
     lines
 }
 
-fn render_listing(listing: &Listing, full: Option<Full>) -> String {
-    let (lines, usage) = (lines_of(listing), &listing.usage);
+fn render_listing(listing: &KeyListing, full: Option<FullCount>) -> String {
+    let (lines, usage) = (generation_rows(listing), &listing.usage);
     let mut text = render_mode(&listing.encryption);
     let mut table = Table::new(&[
         "Key",
@@ -312,7 +326,7 @@ fn render_listing(listing: &Listing, full: Option<Full>) -> String {
         ">Values",
     ]);
     let at_least = if usage.gaps.is_empty() { "" } else { "+" };
-    for (key, Line { created, state, dependents }) in &lines {
+    for (key, GenerationRow { created, state, dependents }) in &lines {
         let Dependents { objects, versions, uploads, values } = dependents;
         let counts = [objects, versions, uploads, values].map(|count| format!("{count}{at_least}"));
         let cells = [

@@ -8,18 +8,18 @@ use clap::Args;
 use http::Uri;
 
 use super::client::AdminClient;
-use super::place::{Place, local_url};
+use super::config_source::{ConfigSource, local_url};
 use super::report::Report;
 
 /// Timeout of the probe. Orchestrators retry soon, and by default they do not wait longer than
 /// this.
-const PATIENCE: Duration = Duration::from_secs(5);
-const READY: &str = "/health/ready";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const READY_PATH: &str = "/health/ready";
 
 #[derive(Args, Debug)]
 pub(super) struct HealthArgs {
     #[command(flatten)]
-    place: Place,
+    place: ConfigSource,
     /// URL of a node's admin or S3 port [default: --admin-url, or else the local node]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
@@ -31,8 +31,8 @@ pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Resu
         Some(url) => url,
         None => local_url(args.place.read(std::env::vars_os())?.admin.listen),
     };
-    let (base, path) = parts(&url);
-    let client = AdminClient::new(&base, None)?.patient(PATIENCE);
+    let (base, path) = split_url(&url);
+    let client = AdminClient::new(&base, None)?.with_timeout(PROBE_TIMEOUT);
     // Orchestrators display only one line.
     client.probe(&path).await.map_err(|error| {
         let error = error.to_string();
@@ -42,28 +42,28 @@ pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Resu
 }
 
 /// Splits `url` into the server and the path to probe. The path defaults to the readiness check.
-fn parts(url: &str) -> (String, String) {
+fn split_url(url: &str) -> (String, String) {
     let path = url.parse::<Uri>().map(|uri| uri.path().to_owned()).unwrap_or_default();
     match path.trim_end_matches('/') {
-        "" => (url.to_owned(), READY.to_owned()),
+        "" => (url.to_owned(), READY_PATH.to_owned()),
         path => (url.replacen(path, "", 1), path.to_owned()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::parts;
+    use super::split_url;
 
     #[test]
-    fn a_node_is_asked_whether_it_is_ready_unless_the_url_says_more() {
+    fn probe_path_defaults_to_readiness() {
         let base = "http://127.0.0.1:9000";
         for (url, path) in [
             ("http://127.0.0.1:9000", "/health/ready"),
             ("http://127.0.0.1:9000/", "/health/ready"),
             ("http://127.0.0.1:9000/minio/health/live", "/minio/health/live"),
         ] {
-            let (server, asked) = parts(url);
-            assert_eq!((server.trim_end_matches('/'), asked.as_str()), (base, path));
+            let (server, probed_path) = split_url(url);
+            assert_eq!((server.trim_end_matches('/'), probed_path.as_str()), (base, path));
         }
     }
 }

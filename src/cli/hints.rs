@@ -3,15 +3,15 @@
 use crate::admin::HintsReport;
 use crate::membership::Liveness;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, age, or_dash};
+use super::table::{Table, format_duration, or_dash};
 
 /// Runs `quorate hints`.
-pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let report: HintsReport = admin.get("/v1/hints").await?;
-    Report::of(output, &report, render)
+    Report::formatted(output, &report, render)
 }
 
 /// Renders the report as text.
@@ -35,7 +35,7 @@ pub(super) fn render(report: &HintsReport) -> String {
                 hints.rows.to_string(),
                 hints.damaged.to_string(),
                 hints.bytes.to_string(),
-                or_dash(hints.oldest_seconds.map(age)),
+                or_dash(hints.oldest_seconds.map(format_duration)),
             ]);
         }
         text.push_str(&table.render());

@@ -9,11 +9,11 @@ use crate::admin::{
 use crate::client::encode_component;
 use crate::registry::settings::{Right, Rights};
 
-use super::Output;
-use super::bucket::Limits;
+use super::OutputFormat;
+use super::bucket::QuotaArgs;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, moment};
+use super::table::{Table, format_time};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum KeyCommand {
@@ -41,7 +41,7 @@ pub(super) enum KeyCommand {
         /// Access key ID of the credential
         access_key_id: String,
         #[command(flatten)]
-        quota: Limits,
+        quota: QuotaArgs,
     },
     /// Grant a credential permissions on a bucket
     #[command(group = clap::ArgGroup::new("rights").required(true).multiple(true))]
@@ -93,27 +93,27 @@ pub(super) enum KeyCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: KeyCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     match command {
         KeyCommand::Create { name, access_key_id, secret_access_key } => {
             let request = CreateKeyRequest { name, access_key_id, secret_access_key };
             let key: KeyCreated = admin.post("/v1/keys", &request).await?;
-            Report::of(output, &key, created)
+            Report::formatted(output, &key, render_new_secret)
         }
         KeyCommand::List => {
             let keys: Vec<KeyInfo> = admin.get("/v1/keys").await?;
-            Report::of(output, &keys, |keys| render_all(keys))
+            Report::formatted(output, &keys, |keys| render_keys(keys))
         }
         KeyCommand::Info { access_key_id } => {
             let key: KeyInfo = admin.get(&path(&access_key_id)).await?;
-            Report::of(output, &key, |key| render_all(std::slice::from_ref(key)))
+            Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
         KeyCommand::Set { access_key_id, quota } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetKeyRequest { max_bytes, max_objects };
             let key: KeyInfo = admin.patch(&path(&access_key_id), &request).await?;
-            Report::of(output, &key, |key| render_all(std::slice::from_ref(key)))
+            Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
         KeyCommand::Grant { access_key_id, bucket, read, write, owner } => {
             let grant = Rights { read, write, owner }.list();
@@ -121,19 +121,19 @@ pub(super) async fn run(
             change_grant(admin, &bucket, request, output).await
         }
         KeyCommand::Revoke { access_key_id, bucket, read, write, owner } => {
-            let named = Rights { read, write, owner };
-            let revoke = if named.is_empty() { Rights::all() } else { named }.list();
+            let selected = Rights { read, write, owner };
+            let revoke = if selected.is_empty() { Rights::all() } else { selected }.list();
             let request = GrantRequest { access_key_id, grant: Vec::new(), revoke };
             change_grant(admin, &bucket, request, output).await
         }
         KeyCommand::Rotate { access_key_id } => {
             let path = format!("{}/rotate", path(&access_key_id));
             let key: KeyCreated = admin.post(&path, &serde_json::json!({})).await?;
-            Report::of(output, &key, created)
+            Report::formatted(output, &key, render_new_secret)
         }
         KeyCommand::Delete { access_key_id } => {
             admin.delete(&path(&access_key_id)).await?;
-            Report::of(output, &serde_json::json!({ "deleted": access_key_id }), |_| {
+            Report::formatted(output, &serde_json::json!({ "deleted": access_key_id }), |_| {
                 format!("Deleted credential {access_key_id}.\n")
             })
         }
@@ -144,11 +144,11 @@ async fn change_grant(
     admin: &AdminClient,
     bucket: &str,
     request: GrantRequest,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let path = format!("/v1/buckets/{}/grants", encode_component(bucket));
     let bucket: BucketInfo = admin.patch(&path, &request).await?;
-    Report::of(output, &bucket, |bucket| {
+    Report::formatted(output, &bucket, |bucket| {
         let mut grants = bucket.grants.iter();
         let key = &request.access_key_id;
         match grants.find(|grant| grant.access_key_id.as_ref() == Some(key)) {
@@ -173,7 +173,7 @@ fn path(access_key_id: &str) -> String {
     format!("/v1/keys/{}", encode_component(access_key_id))
 }
 
-fn created(key: &KeyCreated) -> String {
+fn render_new_secret(key: &KeyCreated) -> String {
     format!(
         "Credential '{}' (owner {}). Save the secret now; it is not shown again:\n\
          export AWS_ACCESS_KEY_ID={}\n\
@@ -183,7 +183,7 @@ fn created(key: &KeyCreated) -> String {
     )
 }
 
-fn render_all(keys: &[KeyInfo]) -> String {
+fn render_keys(keys: &[KeyInfo]) -> String {
     if keys.is_empty() {
         return "There are no credentials.\nNext: quorate key create NAME\n".to_owned();
     }
@@ -193,7 +193,7 @@ fn render_all(keys: &[KeyInfo]) -> String {
         table.row([
             key.access_key_id.clone(),
             key.name.clone(),
-            moment(key.created_unix_ms),
+            format_time(key.created_unix_ms),
             key.buckets.join(", "),
             key.grants
                 .iter()

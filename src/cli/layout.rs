@@ -8,12 +8,12 @@ use crate::admin::{ClusterStatus, CommitRequest};
 use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedChange, StagedInfo};
 use crate::types::{ByteCount, Zone, counted};
 
-use super::Output;
+use super::OutputFormat;
 use super::cancel::{self, CancelArgs};
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, age, moment};
-use super::transfers::{Waiting, removed_line};
+use super::table::{Table, format_duration, format_time};
+use super::transfers::{WaitArgs, removed_line};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LayoutCommand {
@@ -37,11 +37,11 @@ pub(super) enum LayoutCommand {
 #[derive(Subcommand, Debug)]
 pub(super) enum StageCommand {
     /// Stage the addition of nodes that are running and waiting to join
-    Add(Nodes),
+    Add(NodeListArgs),
     /// Stage the removal of members
-    Remove(Nodes),
+    Remove(NodeListArgs),
     /// Stage the replacement of a member with a new node
-    Replace(Pair),
+    Replace(ReplacementArgs),
     /// Stage a change to a member's capacity or zone
     Set {
         /// Name or ID of the member
@@ -57,14 +57,14 @@ pub(super) enum StageCommand {
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Nodes {
+pub(super) struct NodeListArgs {
     /// Names or IDs of the nodes
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Pair {
+pub(super) struct ReplacementArgs {
     /// Name or ID of the member to replace, which may be down
     #[arg(value_name = "MEMBER")]
     node: String,
@@ -79,31 +79,31 @@ pub(super) struct CommitArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitArgs,
 }
 
-impl Nodes {
-    pub(super) fn added(self) -> Vec<StagedChange> {
+impl NodeListArgs {
+    pub(super) fn into_additions(self) -> Vec<StagedChange> {
         self.nodes.into_iter().map(|node| StagedChange::Add { node }).collect()
     }
 
-    pub(super) fn removed(self) -> Vec<StagedChange> {
+    pub(super) fn into_removals(self) -> Vec<StagedChange> {
         self.nodes.into_iter().map(|node| StagedChange::Remove { node }).collect()
     }
 }
 
-impl Pair {
-    pub(super) fn replaced(self) -> Vec<StagedChange> {
+impl ReplacementArgs {
+    pub(super) fn into_replacement(self) -> Vec<StagedChange> {
         vec![StagedChange::Replace { node: self.node, by: self.by }]
     }
 }
 
 impl StageCommand {
-    fn wishes(self) -> Vec<StagedChange> {
+    fn into_changes(self) -> Vec<StagedChange> {
         match self {
-            Self::Add(nodes) => nodes.added(),
-            Self::Remove(nodes) => nodes.removed(),
-            Self::Replace(pair) => pair.replaced(),
+            Self::Add(nodes) => nodes.into_additions(),
+            Self::Remove(nodes) => nodes.into_removals(),
+            Self::Replace(pair) => pair.into_replacement(),
             Self::Set { node, capacity, zone } => {
                 vec![StagedChange::Set { node, capacity, zone: zone.map(Zone::new) }]
             }
@@ -115,24 +115,24 @@ impl StageCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: LayoutCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let nothing = serde_json::json!({});
+    let empty_body = serde_json::json!({});
     match command {
         LayoutCommand::Show => {
             let layout: LayoutInfo = admin.get("/v1/layout").await?;
-            Report::of(output, &layout, render)
+            Report::formatted(output, &layout, render)
         }
         LayoutCommand::Stage(command) => {
-            let request = StageRequest { wishes: command.wishes() };
+            let request = StageRequest { wishes: command.into_changes() };
             let layout: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
-            Report::of(output, &layout, |layout| {
+            Report::formatted(output, &layout, |layout| {
                 format!("{}Next: quorate layout plan\n", staged(&layout.staged))
             })
         }
         LayoutCommand::Plan => {
             let plan: PlanReport = admin.get("/v1/layout/plan").await?;
-            Report::of(output, &plan, |plan| render_plan(plan) + next_of(plan))
+            Report::formatted(output, &plan, |plan| render_plan(plan) + next_command(plan))
         }
         LayoutCommand::Commit(CommitArgs { force, waiting }) => {
             if force {
@@ -143,45 +143,50 @@ pub(super) async fn run(
             }
             let request = CommitRequest { force };
             let layout = admin.post("/v1/layout/commit", &request).await?;
-            committed(admin, layout, &waiting, output).await
+            report_commit(admin, layout, &waiting, output).await
         }
         LayoutCommand::Clear => {
-            let layout: LayoutInfo = admin.post("/v1/layout/clear", &nothing).await?;
-            Report::of(output, &layout, |layout| staged(&layout.staged))
+            let layout: LayoutInfo = admin.post("/v1/layout/clear", &empty_body).await?;
+            Report::formatted(output, &layout, |layout| staged(&layout.staged))
         }
         LayoutCommand::Cancel(args) => cancel::run(admin, args, output).await,
         LayoutCommand::History => {
             let layout: LayoutInfo = admin.get("/v1/layout").await?;
-            Report::of(output, &layout.history, |_| history(&layout))
+            Report::formatted(output, &layout.history, |_| history(&layout))
         }
     }
 }
 
 /// Builds the output for a committed plan that produced `layout`. With `--wait`, first waits for
 /// the rebalance to finish.
-pub(super) async fn committed(
+pub(super) async fn report_commit(
     admin: &AdminClient,
     layout: LayoutInfo,
-    waiting: &Waiting,
-    output: Output,
+    waiting: &WaitArgs,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     if !waiting.wait {
-        return Report::of(output, &layout, |_| {
+        return Report::formatted(output, &layout, |_| {
             "The plan is committed. The cluster keeps serving clients while it rebalances.\n\
              Next: quorate transfers --watch\n"
                 .to_owned()
         });
     }
-    waiting.until_over(admin).await?;
+    waiting.wait_for_rebalance(admin).await?;
     let now: LayoutInfo = admin.get("/v1/layout").await?;
     let status: ClusterStatus = admin.get("/v1/status").await?;
-    let (text, exit) = ended(&layout, &now, status.data_at_risk().map(|it| it.summary.as_str()));
-    Ok(Report::of(output, &now, |_| text)?.exit(exit))
+    let (text, exit) =
+        describe_outcome(&layout, &now, status.data_at_risk().map(|it| it.summary.as_str()));
+    Ok(Report::formatted(output, &now, |_| text)?.exit(exit))
 }
 
-/// Describes the outcome of a plan by comparing the layout at commit time (`then`) with the current
+/// Describes the outcome of a plan by comparing the layout at commit time (`at_commit`) with the current
 /// layout.
-fn ended(then: &LayoutInfo, now: &LayoutInfo, risk: Option<&str>) -> (String, Exit) {
+fn describe_outcome(
+    at_commit: &LayoutInfo,
+    now: &LayoutInfo,
+    risk: Option<&str>,
+) -> (String, Exit) {
     if now.is_moving {
         let text = format!(
             "The rebalance is still running. Partitions remaining: {} of {}\n\
@@ -197,18 +202,18 @@ fn ended(then: &LayoutInfo, now: &LayoutInfo, risk: Option<&str>) -> (String, Ex
         now.version,
         names.join(", ")
     );
-    for leaver in then.members.iter().filter(|member| member.leaves) {
-        let is_member = now.members.iter().any(|member| member.node_id == leaver.node_id);
+    for leaving_member in at_commit.members.iter().filter(|member| member.leaves) {
+        let is_member = now.members.iter().any(|member| member.node_id == leaving_member.node_id);
         text.push_str(&match is_member {
             false => {
                 exit = if risk.is_some() { Exit::Warn } else { exit };
-                removed_line(&leaver.name, risk)
+                removed_line(&leaving_member.name, risk)
             }
             true => {
                 exit = Exit::Warn;
                 format!(
                     "{} is still a member because the plan was changed during the rebalance\n",
-                    leaver.name
+                    leaving_member.name
                 )
             }
         });
@@ -251,11 +256,11 @@ fn render(layout: &LayoutInfo) -> String {
 fn staged(staged: &[StagedInfo]) -> String {
     match staged.is_empty() {
         true => "No changes are staged.\n".to_owned(),
-        false => format!("Staged changes (not committed):\n{}", lines(staged)),
+        false => format!("Staged changes (not committed):\n{}", render_changes(staged)),
     }
 }
 
-fn lines(staged: &[StagedInfo]) -> String {
+fn render_changes(staged: &[StagedInfo]) -> String {
     staged.iter().map(|staged| format!("  {}\n", staged.what)).collect()
 }
 
@@ -264,7 +269,7 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
     if plan.staged.is_empty() {
         return staged(&plan.staged);
     }
-    let mut text = format!("Plan:\n{}", lines(&plan.staged));
+    let mut text = format!("Plan:\n{}", render_changes(&plan.staged));
     let columns = ["Name", "Zone", ">Capacity", ">Partitions", ">After", "", "ID"];
     let mut table = Table::new(&columns);
     for node in &plan.members {
@@ -283,7 +288,7 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
     if let Some(seconds) = plan.least_seconds.filter(|seconds| *seconds > 0) {
         text.push_str(&format!(
             "This will take at least {} while the cluster serves clients (see repair.fetch_rate)\n",
-            age(seconds)
+            format_duration(seconds)
         ));
     }
     let warnings = plan.warnings.iter().map(|warning| format!("Warning: {warning}\n"));
@@ -313,7 +318,7 @@ fn row(node: &MemberPlan) -> [String; 7] {
     ]
 }
 
-fn next_of(plan: &PlanReport) -> &'static str {
+fn next_command(plan: &PlanReport) -> &'static str {
     match (plan.staged.is_empty(), plan.dangers.is_empty()) {
         (true, _) => "Next: quorate layout stage add NODE\n",
         (_, true) => "Next: quorate layout commit\n",
@@ -332,14 +337,14 @@ fn history(layout: &LayoutInfo) -> String {
     let mut table = Table::new(&["Committed", ">Layout", "Changes"]);
     for commit in layout.history.iter().rev() {
         let version = format!("v{}", commit.version);
-        table.row([moment(commit.at_unix_ms), version, commit.what.join(", ")]);
+        table.row([format_time(commit.at_unix_ms), version, commit.what.join(", ")]);
     }
     table.render()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ended, history, next_of, render, render_plan};
+    use super::{describe_outcome, history, next_command, render, render_plan};
     use crate::cli::report::Exit;
     use crate::topology::{CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanReport, StagedInfo};
     use crate::types::{ByteCount, NodeId, Zone};
@@ -369,29 +374,29 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_safe_to_power_off_once_it_is_no_member_and_nothing_moves() {
-        let then = layout(vec![member(1), MemberInfo { leaves: true, ..member(2) }]);
+    fn node_is_safe_to_power_off_only_after_removal_completes() {
+        let at_commit = layout(vec![member(1), MemberInfo { leaves: true, ..member(2) }]);
         let gone = layout(vec![member(1)]);
         let moving = LayoutInfo { is_moving: true, ..gone.clone() };
 
-        let (text, exit) = ended(&then, &gone, Some("3 objects are lost"));
+        let (text, exit) = describe_outcome(&at_commit, &gone, Some("3 objects are lost"));
         assert!(
             text.contains("keep its disks: 3 objects") && !text.contains("power off"),
             "{text}"
         );
         assert_eq!(exit, Exit::Warn);
-        let (text, exit) = ended(&then, &gone, None);
+        let (text, exit) = describe_outcome(&at_commit, &gone, None);
         assert!(text.ends_with("n2 is no longer a member: safe to power off\n"), "{text}");
         assert_eq!(exit, Exit::Ok);
-        for now in [&moving, &then] {
-            let (text, exit) = ended(&then, now, None);
+        for now in [&moving, &at_commit] {
+            let (text, exit) = describe_outcome(&at_commit, now, None);
             assert!(!text.contains("power off"), "{text}");
             assert_eq!(exit, Exit::Warn);
         }
     }
 
     #[test]
-    fn a_plan_shows_who_gets_how_much_and_what_speaks_against_it() {
+    fn plan_shows_partition_counts_warnings_and_dangers() {
         let node = |number: u8, joins, leaves| MemberPlan {
             name: format!("n{number}"),
             node_id: NodeId::from_bytes([number; 16]),
@@ -413,40 +418,40 @@ mod tests {
             dangers: vec!["two zones are left".to_owned()],
         };
 
-        let screen = render_plan(&plan);
+        let output = render_plan(&plan);
 
         let cells = |name: &str| {
-            let line = screen.lines().find(|line| line.starts_with(name)).unwrap_or_default();
+            let line = output.lines().find(|line| line.starts_with(name)).unwrap_or_default();
             line.split_whitespace().skip(4).take(3).collect::<Vec<_>>().join(" ")
         };
-        assert!(cells("n1").starts_with("256 192"), "{screen}");
+        assert!(cells("n1").starts_with("256 192"), "{output}");
         assert_eq!((cells("n2"), cells("n4")), ("256 - leaving".into(), "- 192 joining".into()));
         assert!(
-            screen.contains(
+            output.contains(
                 "192 partition replicas will move, about 3 GiB (theoretical minimum: 190)"
             ),
-            "{screen}"
+            "{output}"
         );
         assert!(
-            screen.contains(&format!("This will take at least {}", super::age(12))),
-            "{screen}"
+            output.contains(&format!("This will take at least {}", super::format_duration(12))),
+            "{output}"
         );
-        assert!(screen.contains("Warning: n3 is down\nDANGER: two zones"), "{screen}");
-        assert!(next_of(&plan).contains("--force"));
+        assert!(output.contains("Warning: n3 is down\nDANGER: two zones"), "{output}");
+        assert!(next_command(&plan).contains("--force"));
         let empty = PlanReport { staged: Vec::new(), ..plan };
         assert_eq!(render_plan(&empty), "No changes are staged.\n");
     }
 
     #[test]
-    fn the_layout_shows_what_is_staged_and_what_was_committed() {
+    fn layout_shows_staged_changes_and_history() {
         let staged = vec![StagedInfo { what: "remove n2".to_owned() }];
         let commit = |version, what: &str| CommitInfo {
             version,
             at_unix_ms: 1_795_255_500_000,
             what: vec![what.to_owned()],
         };
-        let history_of = vec![commit(2, "add n3"), commit(9, "cancel")];
-        let layout = LayoutInfo { staged, history: history_of, ..layout(vec![member(1)]) };
+        let commits = vec![commit(2, "add n3"), commit(9, "cancel")];
+        let layout = LayoutInfo { staged, history: commits, ..layout(vec![member(1)]) };
 
         assert!(
             render(&layout).contains("(not committed):\n  remove n2\nNext: quorate layout plan")

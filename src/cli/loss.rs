@@ -5,10 +5,10 @@ use clap::Subcommand;
 use crate::admin::LossReport;
 use crate::types::counted;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, moment, or_dash};
+use super::table::{Table, format_time, or_dash};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LossCommand {
@@ -22,7 +22,7 @@ pub(super) enum LossCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: LossCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let report: LossReport = match command {
         LossCommand::List => admin.get("/v1/losses").await?,
@@ -30,7 +30,7 @@ pub(super) async fn run(
             admin.post("/v1/losses/acknowledge", &serde_json::json!({})).await?
         }
     };
-    Report::of(output, &report, render)
+    Report::formatted(output, &report, render)
 }
 
 fn render(report: &LossReport) -> String {
@@ -71,7 +71,7 @@ fn table(report: &LossReport) -> String {
             format!("{} of {}", loss.lost_shards, loss.shards),
             or_dash((!partitions.is_empty()).then(|| partitions.join(" "))),
             loss.lost_objects.to_string(),
-            or_dash(loss.detected_unix_ms.map(moment)),
+            or_dash(loss.detected_unix_ms.map(format_time)),
             if loss.acknowledged { "yes" } else { "no" }.to_owned(),
         ]);
     }

@@ -45,15 +45,17 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn every_command_has_a_page_and_is_completed() {
-        let folder = tempfile::tempdir().unwrap();
-        write(&ManualArgs { folder: folder.path().to_owned() }).unwrap();
+    fn every_command_has_a_man_page_and_completions() {
+        let directory = tempfile::tempdir().unwrap();
+        write(&ManualArgs { folder: directory.path().to_owned() }).unwrap();
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = completions(&CompletionsArgs { shell }).text;
-            for command in Cli::command().get_subcommands().filter(|known| !known.is_hide_set()) {
+            for command in
+                Cli::command().get_subcommands().filter(|subcommand| !subcommand.is_hide_set())
+            {
                 let name = command.get_name();
                 assert!(script.contains(name), "{shell}: {name}");
-                let page = folder.path().join(format!("quorate-{name}.1"));
+                let page = directory.path().join(format!("quorate-{name}.1"));
                 let text = std::fs::read_to_string(page).unwrap();
                 assert!(text.contains(".SH SYNOPSIS"), "{name}: {text}");
             }

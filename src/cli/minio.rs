@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::node::config::MIGRATION_GUIDE;
 
-use super::place::Place;
+use super::config_source::ConfigSource;
 
 /// MinIO's flags that may precede `server`.
 const GLOBAL_SWITCHES: [&str; 5] = ["--quiet", "--anonymous", "--json", "--compat", "--no-compat"];
@@ -57,7 +57,7 @@ impl MinioFlags {
     /// # Errors
     /// Returns an error if MinIO would have served HTTPS, because the node would serve plain HTTP
     /// on the same port.
-    pub(super) fn apply(&self, mut place: Place) -> anyhow::Result<Place> {
+    pub(super) fn apply(&self, mut place: ConfigSource) -> anyhow::Result<ConfigSource> {
         let legacy = self.config_dir.as_ref().map(|directory| directory.join("certs"));
         let certificate = self.certs_dir.clone().or(legacy).map(|it| it.join("public.crt"));
         if let Some(certificate) = certificate.filter(|file| file.exists()) {
@@ -69,13 +69,13 @@ impl MinioFlags {
             );
         }
         if let Some(address) = &self.address {
-            place = place.with("QUORATE_S3__LISTEN", address);
+            place = place.with_variable("QUORATE_S3__LISTEN", address);
         }
         if self.quiet {
-            place = place.with("QUORATE_LOG__FILTER", "warn");
+            place = place.with_variable("QUORATE_LOG__FILTER", "warn");
         }
         if self.json {
-            place = place.with("QUORATE_LOG__FORMAT", "json");
+            place = place.with_variable("QUORATE_LOG__FORMAT", "json");
         }
         Ok(place)
     }
@@ -86,7 +86,7 @@ impl MinioFlags {
     }
 
     /// Logs a warning for the flags that have no effect.
-    pub(super) fn warn_of_ignored(&self) {
+    pub(super) fn warn_about_ignored_flags(&self) {
         if self.console_address.is_some() {
             tracing::warn!(
                 "ignored --console-address; the console is served at admin.listen and \
@@ -102,7 +102,7 @@ impl MinioFlags {
 /// Converts a MinIO-style `server` command line to Quorate's syntax. Removes a leading `minio`,
 /// which the entry point of MinIO's image accepts, and moves MinIO's global flags after `server`.
 /// Other commands are unchanged.
-pub(super) fn normalized(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub(super) fn normalize_args(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.collect();
     let is_minio = |word: &OsString| word == "minio" || word == "/usr/bin/minio";
     let first = 1 + usize::from(arguments.get(1).is_some_and(is_minio));
@@ -128,11 +128,11 @@ pub(super) fn normalized(arguments: impl Iterator<Item = OsString>) -> Vec<OsStr
 mod tests {
     use std::ffi::OsString;
 
-    use super::normalized;
+    use super::normalize_args;
 
     #[test]
     fn only_the_server_command_is_rewritten() {
-        for (given, expected) in [
+        for (input, expected) in [
             ("q minio server /data", "q server /data"),
             ("q minio --quiet -S /certs server /data", "q server --quiet -S /certs /data"),
             ("q --certs-dir=/certs server minio", "q server --certs-dir=/certs minio"),
@@ -141,8 +141,8 @@ mod tests {
             ("q minio -S", "q minio -S"),
             ("q", "q"),
         ] {
-            let rewritten = normalized(given.split(' ').map(OsString::from));
-            assert_eq!(rewritten, expected.split(' ').collect::<Vec<_>>(), "{given}");
+            let rewritten = normalize_args(input.split(' ').map(OsString::from));
+            assert_eq!(rewritten, expected.split(' ').collect::<Vec<_>>(), "{input}");
         }
     }
 }

@@ -11,16 +11,15 @@
 
 mod bench;
 mod bucket;
-mod caller;
 mod cancel;
 mod check;
 mod client;
 mod cluster;
 mod config;
+mod config_source;
 mod disk;
 mod encryption;
 mod endpoints;
-mod given;
 mod health;
 mod hints;
 mod key;
@@ -32,16 +31,17 @@ mod minio;
 mod node;
 mod object;
 mod object_list;
-mod place;
 mod reencoding;
 mod repair;
 mod report;
 mod ring;
 mod secret;
 mod server;
+mod signing;
 mod status;
 mod table;
 mod transfers;
+mod value_parsers;
 mod workers;
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ use crate::node::config::Secret;
 use crate::types::with_causes;
 
 use client::AdminClient;
-use place::{Place, local_url};
+use config_source::{ConfigSource, local_url};
 use report::{Exit, Report};
 
 /// A leaderless, Dynamo-style key-value and blob store with an S3-compatible API.
@@ -66,21 +66,21 @@ use report::{Exit, Report};
 #[command(name = "quorate", version, arg_required_else_help = true)]
 struct Cli {
     #[command(flatten)]
-    global: Global,
+    global: GlobalArgs,
     #[command(subcommand)]
     command: Command,
 }
 
 /// Options that apply to every command.
 #[derive(Args, Debug)]
-struct Global {
+struct GlobalArgs {
     /// URL of the admin API of any node [default: the local node, as configured by the QUORATE_*
     /// variables or the configuration file]
     #[arg(
         long,
         global = true,
         env = "QUORATE_ADMIN_URL",
-        value_parser = given::text,
+        value_parser = value_parsers::text,
         value_name = "URL"
     )]
     admin_url: Option<String>,
@@ -91,16 +91,16 @@ struct Global {
         global = true,
         env = "QUORATE_ADMIN_TOKEN",
         hide_env_values = true,
-        value_parser = given::text,
+        value_parser = value_parsers::text,
         allow_hyphen_values = true
     )]
     token: Option<String>,
     /// Output format
     #[arg(short = 'o', long = "output", global = true, value_enum, default_value = "table")]
-    output: Output,
+    output: OutputFormat,
 }
 
-impl Global {
+impl GlobalArgs {
     /// Returns a client for the node at `--admin-url`, or for the local node if that flag is
     /// absent. The local node's token is never sent to a URL that the user supplied.
     fn admin(&self) -> anyhow::Result<AdminClient> {
@@ -108,14 +108,14 @@ impl Global {
         if let Some(url) = &self.admin_url {
             return AdminClient::new(url, token);
         }
-        let config = Place::of_variables();
+        let config = ConfigSource::local_config();
         AdminClient::new(&local_url(config.admin.listen), token.or(config.admin.token))
     }
 }
 
 /// Output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Output {
+enum OutputFormat {
     /// Human-readable text and tables
     Table,
     /// JSON with stable field names, for scripts
@@ -131,7 +131,7 @@ enum Command {
     /// Print shell exports with the local node's endpoints and credentials
     ///
     /// To load them into the current shell, run: eval "$(quorate env)"
-    Env(Place),
+    Env(ConfigSource),
     /// Initialize a new cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -198,7 +198,7 @@ enum Command {
 /// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    let cli = Cli::parse_from(minio::normalized(std::env::args_os()));
+    let cli = Cli::parse_from(minio::normalize_args(std::env::args_os()));
     match execute(cli) {
         Ok(report) => {
             // A closed pipe (for example, `| head`) is not a failure.
@@ -245,9 +245,9 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             anyhow::bail!("cannot run the server on the single-threaded client runtime")
         }
         Command::Health(args) => health::run(args, global.admin_url.clone()).await,
-        Command::Env(place) => place.settle()?.shell_lines().map(Report::text),
+        Command::Env(place) => place.resolve()?.shell_exports().map(Report::text),
         Command::Cluster(command) => {
-            let admin = admin()?.patient(cluster::patience(&command));
+            let admin = admin()?.with_timeout(cluster::request_timeout(&command));
             cluster::run(&admin, command, output).await
         }
         Command::Status => status::run(&admin()?, output).await,
@@ -274,7 +274,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Manual(args) => manual::write(&args),
     }?;
     if lists_secrets {
-        secret::warn_of_sealed(&admin()?).await;
+        secret::warn_about_undecryptable(&admin()?).await;
     }
     Ok(report)
 }

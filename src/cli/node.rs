@@ -10,11 +10,11 @@ use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind, RebuildA
 use crate::membership::Liveness;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest};
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
-use super::layout::{Nodes, Pair, committed, render_plan};
+use super::layout::{NodeListArgs, ReplacementArgs, render_plan, report_commit};
 use super::report::Report;
-use super::transfers::Waiting;
+use super::transfers::WaitArgs;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum NodeCommand {
@@ -23,25 +23,25 @@ pub(super) enum NodeCommand {
     /// Adding several nodes with one command moves less data than adding them one at a time.
     Add {
         #[command(flatten)]
-        nodes: Nodes,
+        nodes: NodeListArgs,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmationArgs,
     },
     /// Remove members after they have handed off their data
     ///
     /// You can power off a node once its removal has finished.
     Remove {
         #[command(flatten)]
-        nodes: Nodes,
+        nodes: NodeListArgs,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmationArgs,
     },
     /// Replace a member with a new node
     Replace {
         #[command(flatten)]
-        pair: Pair,
+        pair: ReplacementArgs,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmationArgs,
     },
     /// Approve the rebuild of a member that lost its disk
     ///
@@ -49,7 +49,7 @@ pub(super) enum NodeCommand {
     /// data.
     Rebuild {
         /// Name or ID of the member, which must be down
-        #[arg(value_parser = member_name)]
+        #[arg(value_parser = parse_member_name)]
         node: String,
         /// Accepted for consistency with the other subcommands; this command never prompts
         #[arg(long, short, hide = true)]
@@ -58,10 +58,10 @@ pub(super) enum NodeCommand {
 }
 
 /// Accepts only characters that are valid in node names, because the name becomes part of a URL.
-fn member_name(given: &str) -> Result<String, &'static str> {
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    match !given.is_empty() && given.chars().all(is_legal) {
-        true => Ok(given.to_owned()),
+fn parse_member_name(name: &str) -> Result<String, &'static str> {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    match !name.is_empty() && name.chars().all(is_valid) {
+        true => Ok(name.to_owned()),
         false => Err("a node name may contain only letters, digits, '-', '_' and '.'"),
     }
 }
@@ -81,7 +81,7 @@ fn render_approval(approval: &RebuildApproval) -> String {
 
 /// Flags that confirm a membership change in advance.
 #[derive(Args, Debug)]
-pub(super) struct Consent {
+pub(super) struct ConfirmationArgs {
     /// Skip the confirmation prompt (required if stdin is not a terminal)
     #[arg(long, short)]
     yes: bool,
@@ -89,22 +89,22 @@ pub(super) struct Consent {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitArgs,
 }
 
 /// Runs `quorate node`.
 pub(super) async fn run(
     admin: &AdminClient,
     command: NodeCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (wishes, consent) = match command {
-        NodeCommand::Add { nodes, consent } => (nodes.added(), consent),
-        NodeCommand::Remove { nodes, consent } => (nodes.removed(), consent),
-        NodeCommand::Replace { pair, consent } => (pair.replaced(), consent),
+        NodeCommand::Add { nodes, consent } => (nodes.into_additions(), consent),
+        NodeCommand::Remove { nodes, consent } => (nodes.into_removals(), consent),
+        NodeCommand::Replace { pair, consent } => (pair.into_replacement(), consent),
         NodeCommand::Rebuild { node, yes: _ } => {
             let approval = admin.post(&format!("/v1/nodes/{node}/rebuild"), &()).await?;
-            return Report::of(output, &approval, render_approval);
+            return Report::formatted(output, &approval, render_approval);
         }
     };
     if !consent.yes && !std::io::stdin().is_terminal() {
@@ -114,16 +114,16 @@ pub(super) async fn run(
         );
     }
     let request = StageRequest { wishes };
-    let plan = planned(admin, &request).await?;
+    let plan = preview_plan(admin, &request).await?;
     drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
     if !consent.force && !plan.dangers.is_empty() {
-        return Err(refusal(admin, &plan).await.into());
+        return Err(dangerous_plan_error(admin, &plan).await.into());
     }
     if !consent.yes {
-        if !is_agreed()? {
+        if !confirm()? {
             bail!("aborted; nothing was changed");
         }
-        check_unchanged(&plan, &planned(admin, &request).await?)?;
+        check_unchanged(&plan, &preview_plan(admin, &request).await?)?;
     }
     let staged: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
     if staged.staged != plan.staged {
@@ -131,11 +131,11 @@ pub(super) async fn run(
     }
     let request = CommitRequest { force: consent.force };
     let layout = admin.post("/v1/layout/commit", &request).await?;
-    committed(admin, layout, &consent.waiting, output).await
+    report_commit(admin, layout, &consent.waiting, output).await
 }
 
 /// Returns the plan for the requested changes. Fails if other changes are already staged.
-async fn planned(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanReport> {
+async fn preview_plan(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanReport> {
     let layout: LayoutInfo = admin.get("/v1/layout").await?;
     let plan: PlanReport = admin.post("/v1/layout/plan", request).await?;
     // An interrupted run of this command may have staged the same changes.
@@ -151,7 +151,7 @@ async fn planned(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<
 
 /// Builds the error for a plan whose dangers were not accepted. If leaving nodes are down, the
 /// error suggests starting them.
-pub(super) async fn refusal(admin: &AdminClient, plan: &PlanReport) -> AdminError {
+pub(super) async fn dangerous_plan_error(admin: &AdminClient, plan: &PlanReport) -> AdminError {
     let status: Option<ClusterStatus> = admin.get("/v1/status").await.ok();
     let is_leaving = |id| plan.members.iter().any(|member| member.leaves && member.node_id == id);
     let nodes = status.iter().flat_map(|status| &status.nodes);
@@ -180,9 +180,9 @@ pub(super) fn check_unchanged(shown: &PlanReport, current: &PlanReport) -> anyho
     Ok(())
 }
 
-pub(super) fn is_agreed() -> anyhow::Result<bool> {
+pub(super) fn confirm() -> anyhow::Result<bool> {
     drop(write!(std::io::stderr(), "Apply this plan? [y/N] "));
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).context("cannot read the confirmation from stdin")?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    let mut input = String::new();
+    std::io::stdin().read_line(&mut input).context("cannot read the confirmation from stdin")?;
+    Ok(matches!(input.trim().to_lowercase().as_str(), "y" | "yes"))
 }

@@ -2,15 +2,15 @@
 
 use clap::Subcommand;
 
-use crate::admin::{BytesReport, HistoryReport, ShareInfo, WriteInfo};
+use crate::admin::{BytesReport, ExtentReplica, HistoryReport, WriteInfo};
 use crate::client::encode_component;
 use crate::types::counted;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::object_list;
 use super::report::Report;
-use super::table::{Table, moment, or_dash};
+use super::table::{Table, format_time, or_dash};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ObjectCommand {
@@ -36,11 +36,11 @@ pub(super) enum ObjectCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: ObjectCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let path = |what: &str, bucket: &str, key: &str| {
+    let path = |resource: &str, bucket: &str, key: &str| {
         format!(
-            "/v1/object/{what}?bucket={}&key={}",
+            "/v1/object/{resource}?bucket={}&key={}",
             encode_component(bucket),
             encode_component(key)
         )
@@ -49,11 +49,11 @@ pub(super) async fn run(
         ObjectCommand::List(args) => object_list::run(admin, args, output).await,
         ObjectCommand::History { bucket, key } => {
             let history: HistoryReport = admin.get(&path("history", &bucket, &key)).await?;
-            Report::of(output, &history, render_history)
+            Report::formatted(output, &history, render_history)
         }
         ObjectCommand::Bytes { bucket, key } => {
             let bytes: BytesReport = admin.get(&path("bytes", &bucket, &key)).await?;
-            Report::of(output, &bytes, render_bytes)
+            Report::formatted(output, &bytes, render_bytes)
         }
     }
 }
@@ -61,7 +61,7 @@ pub(super) async fn run(
 /// Renders each extent of an object with the nodes that store it.
 fn render_bytes(report: &BytesReport) -> String {
     let BytesReport { bucket, key, size, copies, .. } = report;
-    let copies = super::table::copy_count(*copies);
+    let copies = super::table::replica_count(*copies);
     let mut text = format!("{bucket}/{key}: {}\n", counted(*size, "byte"));
     if report.extents_count == 0 {
         text.push_str(&format!("Stored inline with the object record ({copies}).\n"));
@@ -70,7 +70,7 @@ fn render_bytes(report: &BytesReport) -> String {
     let mut table = Table::new(&["Extent", ">Bytes", "Stored as", "Nodes"]);
     for extent in &report.extents {
         let copies = || copies.clone();
-        let share = |share: &ShareInfo| format!("{}: {}", share.node, share.has);
+        let share = |share: &ExtentReplica| format!("{}: {}", share.node, share.has);
         table.row([
             extent.id.clone(),
             extent.bytes.to_string(),
@@ -92,7 +92,7 @@ pub(super) fn render_history(history: &HistoryReport) -> String {
     match &history.current {
         None => text.push_str("This key has never been written.\n"),
         Some(current) => {
-            text.push_str(&format!("Current version: {}\n", described(current)));
+            text.push_str(&format!("Current version: {}\n", describe_write(current)));
             if let Some(key) = &history.encrypted {
                 text.push_str(&format!("Encrypted with {key}\n"));
             }
@@ -107,7 +107,7 @@ pub(super) fn render_history(history: &HistoryReport) -> String {
             Table::new(&["Time", "Node", ">Bytes", "ETag", "Timestamp", "Superseded by"]);
         for lost in &history.lost {
             table.row([
-                moment(lost.unix_ms),
+                format_time(lost.unix_ms),
                 lost.node.clone(),
                 lost.size.map_or_else(|| "deletion".to_owned(), |size| size.to_string()),
                 or_dash(lost.etag.clone()),
@@ -118,22 +118,22 @@ pub(super) fn render_history(history: &HistoryReport) -> String {
         text.push_str(&table.render());
     }
     if !history.unheard.is_empty() {
-        let unheard = history.unheard.join(", ");
+        let unresponsive = history.unheard.join(", ");
         text.push_str(&format!(
-            "\nThe history may be incomplete because these replicas did not respond: {unheard}\n"
+            "\nThe history may be incomplete because these replicas did not respond: {unresponsive}\n"
         ));
     }
     text
 }
 
-fn described(write: &WriteInfo) -> String {
+fn describe_write(write: &WriteInfo) -> String {
     match write.size {
-        None => format!("deleted {}, timestamp {}", moment(write.unix_ms), write.stamp),
+        None => format!("deleted {}, timestamp {}", format_time(write.unix_ms), write.stamp),
         Some(size) => format!(
             "{}, ETag {}, written {}, timestamp {}",
             counted(size, "byte"),
             or_dash(write.etag.clone()),
-            moment(write.unix_ms),
+            format_time(write.unix_ms),
             write.stamp
         ),
     }
@@ -142,11 +142,12 @@ fn described(write: &WriteInfo) -> String {
 #[cfg(test)]
 mod tests {
     use super::{render_bytes, render_history};
-    use crate::admin::{BytesReport, ExtentInfo, HistoryReport, ShareInfo, WriteInfo};
+    use crate::admin::{BytesReport, ExtentInfo, ExtentReplica, HistoryReport, WriteInfo};
 
     #[test]
-    fn it_is_shown_which_node_has_which_fragment() {
-        let share = |(node, has): (&str, &str)| ShareInfo { node: node.into(), has: has.into() };
+    fn output_shows_the_fragment_on_each_node() {
+        let share =
+            |(node, has): (&str, &str)| ExtentReplica { node: node.into(), has: has.into() };
         let owners = [("n1", "fragment 1"), ("n2", "unknown"), ("n3", "fragment 3")].map(share);
         let (id, code) = ("5e1f".to_owned(), "2+1".parse().ok());
         let extent = ExtentInfo { id, bytes: 600_000, code, owners: owners.into() };
@@ -159,9 +160,9 @@ mod tests {
             extents: vec![extent],
         };
 
-        let screen = render_bytes(&report);
+        let output = render_bytes(&report);
 
-        let last = screen.lines().last().unwrap();
+        let last = output.lines().last().unwrap();
         assert_eq!(last, "5e1f    600000  2+1        n1: fragment 1, n2: unknown, n3: fragment 3");
         let inline = BytesReport { extents_count: 0, extents: Vec::new(), ..report };
         assert!(render_bytes(&inline).ends_with("(3 replicas).\n"));
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_shows_what_stands_then_what_lost_then_who_did_not_answer() {
+    fn history_shows_current_version_conflicts_and_unresponsive_replicas() {
         let history = HistoryReport {
             bucket: "b".to_owned(),
             key: "k".to_owned(),
@@ -190,9 +191,9 @@ mod tests {
             unheard: vec!["n3".to_owned()],
         };
 
-        let screen = render_history(&history);
+        let output = render_history(&history);
 
-        let lines: Vec<&str> = screen.lines().collect();
+        let lines: Vec<&str> = output.lines().collect();
         assert_eq!(lines[0], "b/k");
         assert!(
             lines[1].starts_with("Current version: 104 bytes, ETag etag-104, written 2026-11-21")

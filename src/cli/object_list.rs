@@ -7,7 +7,7 @@ use crate::blob::Availability;
 use crate::client::encode_component;
 use crate::types::counted;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, or_dash};
@@ -52,7 +52,7 @@ impl StateArgs {
 pub(super) async fn run(
     admin: &AdminClient,
     args: ListArgs,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let mut first_page = format!("/v1/objects?state={}", args.state.name());
     if let Some(bucket) = &args.bucket {
@@ -73,7 +73,7 @@ pub(super) async fn run(
     all.objects.truncate(limit);
     let exit = if all.skipped.is_empty() { Exit::Ok } else { Exit::Warn };
     let footer = if is_truncated { "The listing stopped at --limit.\n" } else { "" };
-    Ok(Report::of(output, &all, |all| render(all, args.state.name()) + footer)?.exit(exit))
+    Ok(Report::formatted(output, &all, |all| render(all, args.state.name()) + footer)?.exit(exit))
 }
 
 fn render(list: &ObjectList, state: &str) -> String {
@@ -142,9 +142,9 @@ mod tests {
         };
         let list = ObjectList { objects: vec![object], examined: 1, ..ObjectList::default() };
 
-        let screen = render(&list, "lost");
+        let output = render(&list, "lost");
 
-        let lines: Vec<&str> = screen.lines().collect();
+        let lines: Vec<&str> = output.lines().collect();
         assert_eq!(lines[1], r"lost   3 of 6 fragments      7  -        photos  größe\n\u{1b}[2J");
         assert_eq!(lines[3], "Listed 1 of 1 object.");
     }

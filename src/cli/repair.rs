@@ -10,22 +10,22 @@ use crate::admin::{RepairAction, RepairNode, RepairReport, RepairRequest, Repair
 use crate::env::{Clock, Monotonic, OsClock};
 use crate::types::{ByteCount, counted};
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{self, Table, age, or_dash};
+use super::table::{self, Table, format_duration, or_dash};
 
 /// Time without progress after which `--wait` gives up once every partition has been compared. The
 /// remaining partitions have replicas that are down or data that is lost.
-const STANDSTILL: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time without progress after which `--wait` gives up if some partitions have not been compared
 /// and the nodes are idle. Nodes retry a failed attempt within two minutes.
-const STANDSTILL_BETWEEN_ATTEMPTS: Duration = Duration::from_secs(180);
+const IDLE_STALL_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Time without progress after which `--wait` gives up while nodes are working. One partition may
 /// have a lot of data to exchange.
-const STANDSTILL_AT_WORK: Duration = Duration::from_secs(1_800);
+const BUSY_STALL_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum RepairCommand {
@@ -58,17 +58,17 @@ pub(super) struct StartArgs {
 pub(super) async fn run(
     admin: &AdminClient,
     command: RepairCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let tell = |action, partition| RepairRequest { action, partition };
+    let build_request = |action, partition| RepairRequest { action, partition };
     let request = match &command {
         RepairCommand::Status => {
             let report: RepairReport = admin.get("/v1/repair").await?;
-            return Report::of(output, &report, render);
+            return Report::formatted(output, &report, render);
         }
-        RepairCommand::Start(args) => tell(RepairAction::Start, args.partition),
-        RepairCommand::Pause => tell(RepairAction::Pause, None),
-        RepairCommand::Resume => tell(RepairAction::Resume, None),
+        RepairCommand::Start(args) => build_request(RepairAction::Start, args.partition),
+        RepairCommand::Pause => build_request(RepairAction::Pause, None),
+        RepairCommand::Resume => build_request(RepairAction::Resume, None),
     };
     let report: RepairReport = admin.post("/v1/repair", &request).await?;
     match &command {
@@ -81,9 +81,9 @@ pub(super) async fn run(
                     Exit::Warn
                 }
             };
-            Ok(Report::of(output, &report, render)?.exit(exit))
+            Ok(Report::formatted(output, &report, render)?.exit(exit))
         }
-        _ => Report::of(output, &report, render),
+        _ => Report::formatted(output, &report, render),
     }
 }
 
@@ -93,13 +93,13 @@ async fn wait(
     timeout: Option<Duration>,
 ) -> anyhow::Result<RepairReport> {
     let clock = OsClock::new();
-    let mut patience = Patience::new(clock.monotonic(), timeout);
+    let mut detector = StallDetector::new(clock.monotonic(), timeout);
     loop {
         if let Some(run) = &report.run {
             let line = bar(run, report.redundancy.partitions);
             drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
         }
-        if patience.is_over(&report, clock.monotonic()) {
+        if detector.should_stop(&report, clock.monotonic()) {
             drop(writeln!(std::io::stderr()));
             return Ok(report);
         }
@@ -109,51 +109,51 @@ async fn wait(
 }
 
 /// Tracker that decides when to stop waiting for a repair run.
-struct Patience {
+struct StallDetector {
     deadline: Option<Monotonic>,
     /// Latest progress counters: partitions verified, partitions compared with replicas missing,
     /// and rows with missing data.
-    seen: (u32, u32, u64),
+    counters: (u32, u32, u64),
     /// Time of the last progress.
-    since: Monotonic,
+    last_progress: Monotonic,
     /// Last time at which any node was working.
-    worked: Monotonic,
+    last_active: Monotonic,
 }
 
-impl Patience {
+impl StallDetector {
     fn new(now: Monotonic, timeout: Option<Duration>) -> Self {
         Self {
             deadline: timeout.map(|timeout| now + timeout),
-            seen: (0, 0, 0),
-            since: now,
-            worked: now,
+            counters: (0, 0, 0),
+            last_progress: now,
+            last_active: now,
         }
     }
 
-    fn is_over(&mut self, report: &RepairReport, now: Monotonic) -> bool {
+    fn should_stop(&mut self, report: &RepairReport, now: Monotonic) -> bool {
         let (done, short) = report.run.as_ref().map_or((0, 0), |run| (run.done, run.short));
-        let seen = (done, short, report.redundancy.rows_missing);
-        if std::mem::replace(&mut self.seen, seen) != seen {
-            self.since = now;
+        let counters = (done, short, report.redundancy.rows_missing);
+        if std::mem::replace(&mut self.counters, counters) != counters {
+            self.last_progress = now;
         }
         let all = report.redundancy.partitions;
         if report.nodes.iter().any(|node| node.building || node.rounds_under_way > 0) {
-            self.worked = now;
+            self.last_active = now;
         }
         // The first build of a node's Merkle trees can take a long time and changes no counter, so
         // it counts as progress.
         if report.nodes.iter().any(|node| node.building) {
-            self.since = now;
+            self.last_progress = now;
         }
-        let is_between = now.since(self.worked) >= STANDSTILL_BETWEEN_ATTEMPTS;
-        let standstill = match () {
-            () if done.saturating_add(short) >= all => STANDSTILL,
-            () if is_between => STANDSTILL_BETWEEN_ATTEMPTS,
-            () => STANDSTILL_AT_WORK,
+        let is_idle = now.since(self.last_active) >= IDLE_STALL_TIMEOUT;
+        let stall_timeout = match () {
+            () if done.saturating_add(short) >= all => STALL_TIMEOUT,
+            () if is_idle => IDLE_STALL_TIMEOUT,
+            () => BUSY_STALL_TIMEOUT,
         };
         done >= all
             || report.nodes.iter().any(|node| node.paused)
-            || now.since(self.since) >= standstill
+            || now.since(self.last_progress) >= stall_timeout
             || self.deadline.is_some_and(|deadline| now >= deadline)
     }
 }
@@ -167,9 +167,9 @@ fn shortfall(report: &RepairReport) -> Option<String> {
         return None;
     }
     let mut text = format!("NOT verified: {} of {all} partitions", all - done);
-    let unseen = all.saturating_sub(done.saturating_add(short));
-    if unseen > 0 {
-        text.push_str(&format!("; not compared yet: {unseen}"));
+    let not_compared = all.saturating_sub(done.saturating_add(short));
+    if not_compared > 0 {
+        text.push_str(&format!("; not compared yet: {not_compared}"));
     }
     if report.redundancy.rows_missing > 0 {
         text.push_str(&format!("; rows with missing data: {}", report.redundancy.rows_missing));
@@ -179,10 +179,10 @@ fn shortfall(report: &RepairReport) -> Option<String> {
     if !paused.is_empty() {
         text.push_str(&format!("; repair was paused on {}", paused.join(", ")));
     }
-    let silent = report.silent.join(", ");
-    text.push_str(&match (silent.is_empty(), paused.is_empty()) {
+    let unresponsive = report.silent.join(", ");
+    text.push_str(&match (unresponsive.is_empty(), paused.is_empty()) {
         (false, _) => {
-            format!("; no response from {silent}\nNext: start {silent} and run this command again")
+            format!("; no response from {unresponsive}\nNext: start {unresponsive} and run this command again")
         }
         (true, false) => "\nNext: run this command again to resume repair".to_owned(),
         (true, true) => "\nNext: quorate repair status".to_owned(),
@@ -198,11 +198,12 @@ pub(super) fn render(report: &RepairReport) -> String {
         0 => "running".to_owned(),
         _ => format!("paused on {paused} of {}", counted(report.nodes.len() as u64, "node")),
     };
-    let oldest = redundancy.oldest_proof_seconds.map(|seconds| format!("{} old", age(seconds)));
+    let oldest =
+        redundancy.oldest_proof_seconds.map(|seconds| format!("{} old", format_duration(seconds)));
     let mut text = format!(
         "Repair {state} · interval {} · {}/{} partitions verified in sync · oldest verification \
          {}\n",
-        age(report.interval_seconds),
+        format_duration(report.interval_seconds),
         redundancy.proven,
         redundancy.partitions,
         or_dash(oldest)
@@ -227,14 +228,17 @@ pub(super) fn render(report: &RepairReport) -> String {
         text.push_str(&format!("\nTombstone purging is blocked: {reason} (reported by {node})\n"));
     }
     if !report.unproven.is_empty() {
-        text.push_str(&format!("\nPartitions not verified in sync:\n{}", unproven(report)));
+        text.push_str(&format!(
+            "\nPartitions not verified in sync:\n{}",
+            render_unverified(report)
+        ));
     }
     text
 }
 
 /// Renders a run's progress bar, rate and estimated remaining time.
 fn bar(run: &RepairRun, partitions: u32) -> String {
-    let mut line = table::bar(run.done, partitions);
+    let mut line = table::progress_bar(run.done, partitions);
     if run.done >= partitions {
         return line;
     }
@@ -246,7 +250,7 @@ fn bar(run: &RepairRun, partitions: u32) -> String {
         line.push_str(&format!(" · {rate:.1}/s"));
     }
     if let Some(left) = run.left_seconds {
-        line.push_str(&format!(" · {} left", age(left)));
+        line.push_str(&format!(" · {} left", format_duration(left)));
     }
     line
 }
@@ -282,22 +286,24 @@ fn nodes(nodes: &[RepairNode]) -> String {
     table.render()
 }
 
-fn unproven(report: &RepairReport) -> String {
-    const SHOWN: usize = 10;
+fn render_unverified(report: &RepairReport) -> String {
+    const MAX_ROWS: usize = 10;
     let mut table =
         Table::new(&[">Partition", ">Replicas", ">Last fully verified", ">Rows missing data"]);
-    for partition in report.unproven.iter().take(SHOWN) {
+    for partition in report.unproven.iter().take(MAX_ROWS) {
         table.row([
             partition.partition.to_string(),
             format!("{}/{}", partition.copies, partition.wanted),
-            partition.full_proof_seconds.map_or_else(|| "never".to_owned(), |s| age(s) + " ago"),
+            partition
+                .full_proof_seconds
+                .map_or_else(|| "never".to_owned(), |s| format_duration(s) + " ago"),
             partition.rows_missing.to_string(),
         ]);
     }
     let mut text = table.render();
     let all = report.redundancy.partitions.saturating_sub(report.redundancy.proven);
-    if all as usize > SHOWN {
-        text.push_str(&format!("and {} more\n", all as usize - SHOWN));
+    if all as usize > MAX_ROWS {
+        text.push_str(&format!("and {} more\n", all as usize - MAX_ROWS));
     }
     text
 }
@@ -307,10 +313,10 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        Patience, STANDSTILL, STANDSTILL_AT_WORK, STANDSTILL_BETWEEN_ATTEMPTS, bar, render,
+        BUSY_STALL_TIMEOUT, IDLE_STALL_TIMEOUT, STALL_TIMEOUT, StallDetector, bar, render,
         shortfall,
     };
-    use crate::admin::{Redundancy, RepairNode, RepairReport, RepairRun, Unproven};
+    use crate::admin::{Redundancy, RepairNode, RepairReport, RepairRun, UnverifiedPartition};
     use crate::env::Monotonic;
     use crate::types::NodeId;
 
@@ -341,7 +347,7 @@ mod tests {
                 purge_blocked: Some("node 01020304 is away".to_owned()),
             }],
             silent: vec!["n2".to_owned()],
-            unproven: vec![Unproven {
+            unproven: vec![UnverifiedPartition {
                 partition: 17,
                 copies: 2,
                 wanted: 3,
@@ -356,7 +362,7 @@ mod tests {
         RepairRun { started_unix_ms: 0, elapsed_seconds: 12, done, short: 0, left_seconds: left }
     }
 
-    fn ran(done: u32, short: u32) -> RepairReport {
+    fn report_with_progress(done: u32, short: u32) -> RepairReport {
         let mut report = report();
         report.run = Some(RepairRun { short, ..run(done) });
         report.nodes[0].paused = false;
@@ -381,62 +387,77 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_proven_is_told_and_who_did_not_answer() {
-        let said = shortfall(&ran(85, 100)).unwrap();
+    fn shortfall_reports_unverified_partitions_and_unresponsive_nodes() {
+        let message = shortfall(&report_with_progress(85, 100)).unwrap();
 
-        for wanted in ["171 of 256", "not compared yet: 71", "missing data: 2", "start n2"] {
-            assert!(said.contains(wanted), "'{wanted}' is missing in: {said}");
+        for expected in ["171 of 256", "not compared yet: 71", "missing data: 2", "start n2"] {
+            assert!(message.contains(expected), "'{expected}' is missing in: {message}");
         }
-        assert_eq!(shortfall(&ran(256, 0)), None);
+        assert_eq!(shortfall(&report_with_progress(256, 0)), None);
     }
 
     #[test]
-    fn a_run_is_waited_for_until_nothing_more_comes_of_it() {
-        let still = STANDSTILL.as_secs();
-        let mut patience = Patience::new(at(0), None);
+    fn wait_ends_when_progress_stops() {
+        let stall_seconds = STALL_TIMEOUT.as_secs();
+        let mut detector = StallDetector::new(at(0), None);
 
-        assert!(!patience.is_over(&ran(85, 0), at(1)));
+        assert!(!detector.should_stop(&report_with_progress(85, 0), at(1)));
         assert!(
-            !patience.is_over(&ran(85, 0), at(1_000)),
+            !detector.should_stop(&report_with_progress(85, 0), at(1_000)),
             "the other partitions are still being compared"
         );
-        assert!(!patience.is_over(&ran(85, 171), at(1_001)));
-        assert!(!patience.is_over(&ran(90, 166), at(1_002)), "a replica came back");
-        assert!(patience.is_over(&ran(90, 166), at(1_002 + still)));
-        assert!(patience.is_over(&ran(256, 0), at(1_003 + still)));
-        let mut hasty = Patience::new(at(0), Some(Duration::from_secs(5)));
-        assert!(!hasty.is_over(&ran(0, 0), at(4)) && hasty.is_over(&ran(0, 0), at(5)));
+        assert!(!detector.should_stop(&report_with_progress(85, 171), at(1_001)));
+        assert!(
+            !detector.should_stop(&report_with_progress(90, 166), at(1_002)),
+            "a replica came back"
+        );
+        assert!(detector.should_stop(&report_with_progress(90, 166), at(1_002 + stall_seconds)));
+        assert!(detector.should_stop(&report_with_progress(256, 0), at(1_003 + stall_seconds)));
+        let mut with_timeout = StallDetector::new(at(0), Some(Duration::from_secs(5)));
+        assert!(
+            !with_timeout.should_stop(&report_with_progress(0, 0), at(4))
+                && with_timeout.should_stop(&report_with_progress(0, 0), at(5))
+        );
     }
 
     #[test]
-    fn a_partition_that_nobody_compares_is_not_waited_for_for_ever() {
-        let mut idle = ran(85, 0);
+    fn wait_ends_if_a_partition_is_never_compared() {
+        let mut idle = report_with_progress(85, 0);
         idle.nodes[0].rounds_under_way = 0;
-        let mut patience = Patience::new(at(0), None);
+        let mut detector = StallDetector::new(at(0), None);
 
-        assert!(!patience.is_over(&idle, at(1)));
-        assert!(!patience.is_over(&idle, at(121)), "a failed attempt is retried after two minutes");
-        assert!(patience.is_over(&idle, at(1 + STANDSTILL_BETWEEN_ATTEMPTS.as_secs())));
-        let mut patience = Patience::new(at(0), None);
-        assert!(!patience.is_over(&ran(85, 0), at(1)));
-        assert!(patience.is_over(&ran(85, 0), at(1 + STANDSTILL_AT_WORK.as_secs())));
+        assert!(!detector.should_stop(&idle, at(1)));
+        assert!(
+            !detector.should_stop(&idle, at(121)),
+            "a failed attempt is retried after two minutes"
+        );
+        assert!(detector.should_stop(&idle, at(1 + IDLE_STALL_TIMEOUT.as_secs())));
+        let mut detector = StallDetector::new(at(0), None);
+        assert!(!detector.should_stop(&report_with_progress(85, 0), at(1)));
+        assert!(
+            detector
+                .should_stop(&report_with_progress(85, 0), at(1 + BUSY_STALL_TIMEOUT.as_secs()))
+        );
     }
 
     #[test]
-    fn a_run_that_somebody_paused_is_not_waited_for() {
+    fn wait_ends_when_repair_is_paused() {
         let mut paused = report();
         paused.silent.clear();
 
-        assert!(Patience::new(at(0), None).is_over(&paused, at(1)));
-        let said = shortfall(&paused).unwrap();
-        assert!(said.contains("paused on n1") && said.contains("run this command again"), "{said}");
+        assert!(StallDetector::new(at(0), None).should_stop(&paused, at(1)));
+        let message = shortfall(&paused).unwrap();
+        assert!(
+            message.contains("paused on n1") && message.contains("run this command again"),
+            "{message}"
+        );
     }
 
     #[test]
-    fn the_screen_says_what_is_not_proven_and_why() {
-        let screen = render(&report());
+    fn status_explains_unverified_partitions() {
+        let output = render(&report());
 
-        for wanted in [
+        for expected in [
             "paused on 1 of 1 node ",
             "255/256 partitions verified in sync",
             "Rows with missing data: 2",
@@ -444,7 +465,7 @@ mod tests {
             "Tombstone purging is blocked: node 01020304 is away (reported by n1)",
             "17       2/3                never",
         ] {
-            assert!(screen.contains(wanted), "'{wanted}' is missing in:\n{screen}");
+            assert!(output.contains(expected), "'{expected}' is missing in:\n{output}");
         }
     }
 }

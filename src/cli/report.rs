@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-use super::Output;
+use super::OutputFormat;
 
 /// Exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,16 +47,16 @@ impl Report {
         Self { text: text.into(), exit: Exit::Ok }
     }
 
-    /// Creates a successful report that shows `value` as JSON or as the text that `table` renders,
+    /// Creates a successful report that shows `value` as JSON or as the text that `render` renders,
     /// depending on `output`.
-    pub(super) fn of<T: Serialize>(
-        output: Output,
+    pub(super) fn formatted<T: Serialize>(
+        output: OutputFormat,
         value: &T,
-        table: impl FnOnce(&T) -> String,
+        render: impl FnOnce(&T) -> String,
     ) -> anyhow::Result<Self> {
         Ok(Self::text(match output {
-            Output::Table => table(value),
-            Output::Json => serde_json::to_string_pretty(value)? + "\n",
+            OutputFormat::Table => render(value),
+            OutputFormat::Json => serde_json::to_string_pretty(value)? + "\n",
         }))
     }
 

@@ -3,11 +3,11 @@
 
 use clap::Args;
 
-use crate::admin::{Holding, Location, RingReport, Role};
+use crate::admin::{Location, ReplicaContent, RingReport, Role};
 use crate::client::encode_component;
 use crate::membership::Liveness;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
 use super::table::{Table, or_dash, percent};
@@ -21,16 +21,16 @@ pub(super) struct LocateArgs {
 }
 
 /// Runs `quorate ring`.
-pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let ring: RingReport = admin.get("/v1/ring").await?;
-    Report::of(output, &ring, render_ring)
+    Report::formatted(output, &ring, render_ring)
 }
 
 /// Runs `quorate locate`.
 pub(super) async fn locate(
     admin: &AdminClient,
     args: LocateArgs,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let path = format!(
         "/v1/locate?bucket={}&key={}",
@@ -38,7 +38,7 @@ pub(super) async fn locate(
         encode_component(&args.key)
     );
     let location: Location = admin.get(&path).await?;
-    Report::of(output, &location, render_location)
+    Report::formatted(output, &location, render_location)
 }
 
 /// Renders the ring as a table with a bar for each node's share.
@@ -49,7 +49,7 @@ pub(super) fn render_ring(ring: &RingReport) -> String {
          \n",
         ring.layout_version,
         ring.partitions,
-        super::table::copy_count(ring.n),
+        super::table::replica_count(ring.n),
         ring.balance,
         ring.zone_spread,
         ring.partitions
@@ -82,9 +82,9 @@ pub(super) fn render_ring(ring: &RingReport) -> String {
     text
 }
 
-fn bar(part: f64) -> String {
+fn bar(share: f64) -> String {
     const WIDTH: usize = 24;
-    let filled = (part.clamp(0.0, 1.0) * WIDTH as f64).round() as usize;
+    let filled = (share.clamp(0.0, 1.0) * WIDTH as f64).round() as usize;
     format!("{}{}", "█".repeat(filled), "·".repeat(WIDTH - filled))
 }
 
@@ -115,33 +115,33 @@ pub(super) fn render_location(location: &Location) -> String {
         ]);
     }
     text.push_str(&table.render());
-    if let Some(line) = agreement(location) {
+    if let Some(line) = describe_agreement(location) {
         text.push_str(&format!("\n{line}\n"));
     }
     text
 }
 
-fn holding(holding: Holding) -> &'static str {
+fn holding(holding: ReplicaContent) -> &'static str {
     match holding {
-        Holding::Object => "object",
-        Holding::Deleted => "tombstone",
-        Holding::Nothing => "none",
-        Holding::Unknown => "unknown",
+        ReplicaContent::Object => "object",
+        ReplicaContent::Deleted => "tombstone",
+        ReplicaContent::Nothing => "none",
+        ReplicaContent::Unknown => "unknown",
     }
 }
 
 /// Returns a line that states whether the responding replicas have the same version, or `None` if
 /// no replica responded.
-fn agreement(location: &Location) -> Option<String> {
-    let known: Vec<_> = location
+fn describe_agreement(location: &Location) -> Option<String> {
+    let versions: Vec<_> = location
         .replicas
         .iter()
-        .filter(|replica| replica.role == Role::Owner && replica.holding != Holding::Unknown)
+        .filter(|replica| replica.role == Role::Owner && replica.holding != ReplicaContent::Unknown)
         .map(|replica| (replica.holding, &replica.stamp))
         .collect();
-    let first = known.first()?;
-    Some(match known.iter().all(|one| one == first) {
-        true => format!("All responding replicas agree ({} responded).", known.len()),
+    let first = versions.first()?;
+    Some(match versions.iter().all(|version| version == first) {
+        true => format!("All responding replicas agree ({} responded).", versions.len()),
         false => {
             "The replicas differ. A read that reaches a stale replica will repair it.".to_owned()
         }

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use crate::admin::{CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport};
 use crate::registry::{EncryptedRowSet, SecretState};
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::Table;
@@ -34,7 +34,7 @@ pub(super) enum SecretCommand {
 pub(super) async fn run(
     admin: &AdminClient,
     command: SecretCommand,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let report: SecretReport = match command {
         SecretCommand::Status => admin.get(PATH).await?,
@@ -48,7 +48,7 @@ pub(super) async fn run(
         | (SecretCommand::Rewrap, RotationStage::PreviousRootExists) => Exit::Ok,
         _ => Exit::Warn,
     };
-    Ok(Report::of(output, &report, render)?.exit(exit))
+    Ok(Report::formatted(output, &report, render)?.exit(exit))
 }
 
 /// Requests rewrap batches until nothing remains or a batch makes no progress.
@@ -64,7 +64,7 @@ async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
 }
 
 /// Warns on stderr if a listing omits credentials or keys that the node cannot decrypt.
-pub(super) async fn warn_of_sealed(admin: &AdminClient) {
+pub(super) async fn warn_about_undecryptable(admin: &AdminClient) {
     // The listing itself succeeded, so a failure here is not reported.
     let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { return };
     for finding in status.health.findings.iter().filter(|it| it.code == CREDENTIALS_SEALED) {

@@ -12,40 +12,43 @@ use tracing_subscriber::EnvFilter;
 
 use crate::env::{BulkThreads, Tasks};
 use crate::node::config::{
-    Config, Fileless, Kept, Log, LogFormat, RootCredential, unread_of_minio,
+    Config, FilelessMode, GeneratedSettings, Log, LogFormat, RootCredential,
+    ignored_minio_variables,
 };
-use crate::node::{EmptyFolder, Start};
+use crate::node::{EmptyDirectory, ServeOptions};
 
 use super::config::overrides;
-use super::given;
+use super::config_source::{
+    ConfigSource, ResolvedConfig, local_url, shell_exports, single_data_dir,
+};
 use super::minio::MinioFlags;
-use super::place::{Place, Settled, local_url, one_folder, shell_lines};
 use super::report::Report;
+use super::value_parsers;
 
 #[derive(Args, Debug)]
 pub(super) struct ServerArgs {
     #[command(flatten)]
-    place: Place,
+    place: ConfigSource,
     /// Data directory (same as --data DIR)
     #[arg(value_name = "DIR")]
     folders: Vec<PathBuf>,
     /// Rebuild this node from the other members if its data directory is empty; use this only after
     /// its disk was lost
-    #[arg(long, env = "QUORATE_REBUILD", value_parser = given::yes)]
+    #[arg(long, env = "QUORATE_REBUILD", value_parser = value_parsers::boolean)]
     rebuild: bool,
     #[command(flatten)]
     minio: MinioFlags,
 }
 
 impl ServerArgs {
-    fn place(&self) -> anyhow::Result<Place> {
+    fn place(&self) -> anyhow::Result<ConfigSource> {
         let mut place = self.place.clone();
-        match one_folder(&self.folders)? {
+        match single_data_dir(&self.folders)? {
             Some(_) if place.has_data() => bail!(
                 "the data directory was specified twice; use either --data or the positional \
                  argument"
             ),
-            Some(folder) => place = place.with_data(folder.to_owned()),
+            Some(directory) => place = place.with_data(directory.to_owned()),
             None => {}
         }
         self.minio.apply(place)
@@ -55,12 +58,12 @@ impl ServerArgs {
 /// Number of task polls after which a busy thread checks for ready sockets. Some tasks, such as
 /// listings, take a millisecond per poll, so Tokio's default of 61 could delay a small request at
 /// every hop.
-const TASKS_BETWEEN_LOOKS: u32 = 4;
+const EVENT_INTERVAL: u32 = 4;
 
 /// Runs the node on all cores until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder.event_interval(TASKS_BETWEEN_LOOKS).enable_all().build();
+    let runtime = builder.event_interval(EVENT_INTERVAL).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     // The bulk threads must be dropped before the runtime, so they are declared after it.
     let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
@@ -68,22 +71,23 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let Settled { config, drawn, beginning, fileless } = args.place()?.settle_for_start()?;
+    let ResolvedConfig { config, generated: drawn, bootstrap: beginning, fileless } =
+        args.place()?.resolve_for_start()?;
     start_logging(&config.log)?;
-    let unread = unread_of_minio(overrides(std::env::vars_os())?.map(|(name, _)| name));
-    if !unread.is_empty() {
-        tracing::warn!("ignored unsupported MinIO environment variables: {}", unread.join(", "));
+    let ignored = ignored_minio_variables(overrides(std::env::vars_os())?.map(|(name, _)| name));
+    if !ignored.is_empty() {
+        tracing::warn!("ignored unsupported MinIO environment variables: {}", ignored.join(", "));
     }
-    args.minio.warn_of_ignored();
-    if beginning.encrypts_all && drawn.as_ref().is_some_and(Kept::has_secret) {
+    args.minio.warn_about_ignored_flags();
+    if beginning.encrypts_all && drawn.as_ref().is_some_and(GeneratedSettings::has_secret) {
         tracing::warn!(
             "generated a cluster secret and stored it in the data directory, so anyone who can \
              read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
         );
     }
-    let empty = if args.rebuild { EmptyFolder::Lost } else { EmptyFolder::Unmounted };
-    let is_dev = fileless == Some(Fileless::Dev);
-    let welcome = Welcome {
+    let empty = if args.rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
+    let is_dev = fileless == Some(FilelessMode::Dev);
+    let startup_message = StartupMessage {
         config: config.clone(),
         root: beginning.root.clone(),
         // Redirected output may be readable by other users, so secrets go only to a terminal,
@@ -92,14 +96,14 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let (ready, is_ready) = oneshot::channel();
-    let start = Start { config, drawn, empty, beginning, ready, tasks };
-    let mut closed = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
+    let start = ServeOptions { config, drawn, empty, beginning, ready, tasks };
+    let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        ended = Box::pin(crate::node::serve(start)) => ended?,
-        failed = welcome.say_once(is_ready) => failed.map(|never| match never {})?,
+        result = Box::pin(crate::node::serve(start)) => result?,
+        failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
-        Some(()) = closed.recv(), if is_dev => {}
+        Some(()) = hangup.recv(), if is_dev => {}
     }
     Ok(Report::text(""))
 }
@@ -123,15 +127,15 @@ fn start_logging(log: &Log) -> anyhow::Result<()> {
 }
 
 /// Message that the node prints once it is ready.
-struct Welcome {
+struct StartupMessage {
     config: Config,
     root: Option<RootCredential>,
     with_secrets: bool,
 }
 
-impl Welcome {
+impl StartupMessage {
     /// Prints the message when the node becomes ready, and then stays pending forever.
-    async fn say_once(
+    async fn print_when_ready(
         self,
         is_ready: oneshot::Receiver<()>,
     ) -> anyhow::Result<std::convert::Infallible> {
@@ -172,6 +176,6 @@ fn banner(config: &Config, root: Option<&RootCredential>) -> String {
         tls = tls.unwrap_or_default(),
         kv = local_url(config.kv.listen),
         admin = local_url(config.admin.listen),
-        lines = shell_lines(config, root),
+        lines = shell_exports(config, root),
     )
 }

@@ -1,23 +1,25 @@
 //! The `quorate status` command, which shows cluster health, the nodes and the suggested next step.
 
-use crate::admin::{ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, Rebuilt};
+use crate::admin::{
+    ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress,
+};
 use crate::membership::Liveness;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, age, or_dash, percent};
+use super::table::{Table, format_duration, or_dash, percent};
 use super::transfers::progress_line;
 
 /// Runs `quorate status`.
-pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let status: ClusterStatus = admin.get("/v1/status").await?;
     let exit = match status.health.level {
         HealthLevel::Ok => Exit::Ok,
         HealthLevel::Warn => Exit::Warn,
         HealthLevel::Critical => Exit::Critical,
     };
-    Ok(Report::of(output, &status, render)?.exit(exit))
+    Ok(Report::formatted(output, &status, render)?.exit(exit))
 }
 
 /// Renders the status as text.
@@ -31,9 +33,9 @@ pub(super) fn render(status: &ClusterStatus) -> String {
     }
     text.push_str(&cluster_line(status));
     if let Some(plan) = &status.plan {
-        let (what, how_far) = (plan.what.join(", "), progress_line(plan));
+        let (changes, progress) = (plan.what.join(", "), progress_line(plan));
         text.push_str(&format!(
-            "Membership change: {what}\n{how_far} · details: quorate transfers\n"
+            "Membership change: {changes}\n{progress} · details: quorate transfers\n"
         ));
     }
     text.push('\n');
@@ -86,7 +88,9 @@ pub(super) fn row(node: &NodeStatus) -> [String; 13] {
         (Liveness::Down, ..) => "DOWN".to_owned(),
         (Liveness::Up, DiskState::Stopped, ..) => "DISK STOPPED".to_owned(),
         (Liveness::Up, DiskState::Full, ..) => "DISK FULL".to_owned(),
-        (Liveness::Up, _, Some(Rebuilt { done, total }), _) => format!("rebuilding {done}/{total}"),
+        (Liveness::Up, _, Some(RebuildProgress { done, total }), _) => {
+            format!("rebuilding {done}/{total}")
+        }
         (Liveness::Up, _, None, _) if node.member == MemberState::Leaving => {
             "up, leaving".to_owned()
         }
@@ -104,7 +108,7 @@ pub(super) fn row(node: &NodeStatus) -> [String; 13] {
         or_dash(node.owns.map(percent)),
         format!("v{}", node.layout_version),
         node.software_version.clone(),
-        or_dash(node.uptime_seconds.map(age)),
+        or_dash(node.uptime_seconds.map(format_duration)),
         or_dash(node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
         node.node_id.short(),
     ]

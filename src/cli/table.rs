@@ -53,7 +53,7 @@ impl Table {
 }
 
 /// Formats a duration in seconds, such as `3d 4h`, `2h 5m`, `7m 1s` or `12s`.
-pub(super) fn age(seconds: u64) -> String {
+pub(super) fn format_duration(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
@@ -64,7 +64,7 @@ pub(super) fn age(seconds: u64) -> String {
 }
 
 /// Formats a progress bar, such as `[######......]  50%  128/256 partitions`.
-pub(super) fn bar(done: u32, partitions: u32) -> String {
+pub(super) fn progress_bar(done: u32, partitions: u32) -> String {
     const WIDTH: usize = 30;
     let part = |of: u64| u64::from(done) * of / u64::from(partitions.max(1));
     let filled = usize::try_from(part(WIDTH as u64)).unwrap_or(WIDTH).min(WIDTH);
@@ -73,17 +73,17 @@ pub(super) fn bar(done: u32, partitions: u32) -> String {
 }
 
 /// Formats a fraction from 0 to 1 as a percentage, such as `33.3%`.
-pub(super) fn percent(part: f64) -> String {
-    format!("{:.1}%", part * 100.0)
+pub(super) fn percent(fraction: f64) -> String {
+    format!("{:.1}%", fraction * 100.0)
 }
 
 /// Formats Unix milliseconds as a UTC time, such as `2026-11-21 10:05:00Z`.
-pub(super) fn moment(unix_ms: u64) -> String {
+pub(super) fn format_time(unix_ms: u64) -> String {
     let seconds = i64::try_from(unix_ms / 1_000).unwrap_or(i64::MAX);
     let form = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]Z");
     OffsetDateTime::from_unix_timestamp(seconds)
         .ok()
-        .and_then(|moment| moment.format(form).ok())
+        .and_then(|format_time| format_time.format(form).ok())
         .unwrap_or_else(|| unix_ms.to_string())
 }
 
@@ -93,13 +93,13 @@ pub(super) fn or_dash<T: ToString>(value: Option<T>) -> String {
 }
 
 /// Formats a replica count with its noun, such as `1 replica`.
-pub(super) fn copy_count(count: u8) -> String {
+pub(super) fn replica_count(count: u8) -> String {
     counted(count.into(), "replica")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Table, age, moment};
+    use super::{Table, format_duration, format_time};
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
@@ -111,15 +111,15 @@ mod tests {
     }
 
     #[test]
-    fn ages_show_two_units() {
-        assert_eq!(age(12), "12s");
-        assert_eq!(age(421), "7m 1s");
-        assert_eq!(age(7_500), "2h 5m");
-        assert_eq!(age(273_600), "3d 4h");
+    fn durations_show_two_units() {
+        assert_eq!(format_duration(12), "12s");
+        assert_eq!(format_duration(421), "7m 1s");
+        assert_eq!(format_duration(7_500), "2h 5m");
+        assert_eq!(format_duration(273_600), "3d 4h");
     }
 
     #[test]
-    fn moments_are_in_utc() {
-        assert_eq!(moment(1_795_255_500_000), "2026-11-21 10:05:00Z");
+    fn times_are_in_utc() {
+        assert_eq!(format_time(1_795_255_500_000), "2026-11-21 10:05:00Z");
     }
 }

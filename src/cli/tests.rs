@@ -2,10 +2,10 @@
 
 use clap::{CommandFactory, Parser};
 
-use super::{Cli, Command, Output, next_step, ring, status, workers};
+use super::{Cli, Command, OutputFormat, next_step, ring, status, workers};
 use crate::admin::{
-    AdminError, ClusterStatus, DiskState, ErrorKind, Finding, Health, HealthLevel, Holding,
-    LastStepInfo, Location, MemberState, NodeStatus, Replica, RingNode, RingReport, Role,
+    AdminError, ClusterStatus, DiskState, ErrorKind, Finding, Health, HealthLevel, LastStepInfo,
+    Location, MemberState, NodeStatus, Replica, ReplicaContent, RingNode, RingReport, Role,
     WithoutQuorum, WorkerActivity, WorkerInfo, WorkersReport,
 };
 use crate::membership::Liveness;
@@ -16,19 +16,19 @@ fn parse(line: &str) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(line.split_whitespace())
 }
 
-fn refusal(line: &str) -> String {
+fn usage_error(line: &str) -> String {
     let error = parse(line).err().unwrap();
     assert_eq!(error.exit_code(), 2, "{line}");
     error.to_string()
 }
 
 #[test]
-fn the_commands_contradict_nothing() {
+fn clap_definitions_are_consistent() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn what_the_documentation_types_is_understood() {
+fn documented_commands_parse() {
     for line in [
         "quorate server --config /etc/quorate.toml",
         "quorate server --config /etc/quorate.toml --rebuild",
@@ -82,21 +82,23 @@ fn what_the_documentation_types_is_understood() {
 }
 
 #[test]
-fn wrong_usage_says_what_is_missing() {
-    assert!(refusal("quorate server --dev --config f").contains("--config"));
-    assert!(refusal("quorate key create app --access-key-id ID").contains("--secret-access-key"));
-    assert!(refusal("quorate cluster init --expect 0").contains("--expect"));
-    assert!(refusal("quorate bucket create b --level strongest").contains("strongest"));
-    assert!(refusal("quorate stauts").contains("status"));
-    assert!(refusal("quorate node add").contains("NODE"));
-    assert!(refusal("quorate node replace n2").contains("NODE"));
-    assert!(refusal("quorate layout stage set n1").contains("--capacity"));
-    assert!(refusal("quorate layout stage set n1 --capacity much").contains("byte count"));
-    assert!(refusal("quorate repair start --timeout 10m").contains("--wait"));
+fn usage_errors_name_the_problem() {
+    assert!(usage_error("quorate server --dev --config f").contains("--config"));
+    assert!(
+        usage_error("quorate key create app --access-key-id ID").contains("--secret-access-key")
+    );
+    assert!(usage_error("quorate cluster init --expect 0").contains("--expect"));
+    assert!(usage_error("quorate bucket create b --level strongest").contains("strongest"));
+    assert!(usage_error("quorate stauts").contains("status"));
+    assert!(usage_error("quorate node add").contains("NODE"));
+    assert!(usage_error("quorate node replace n2").contains("NODE"));
+    assert!(usage_error("quorate layout stage set n1").contains("--capacity"));
+    assert!(usage_error("quorate layout stage set n1 --capacity much").contains("byte count"));
+    assert!(usage_error("quorate repair start --timeout 10m").contains("--wait"));
 }
 
 #[test]
-fn a_node_whose_disk_takes_no_writes_is_not_just_up() {
+fn status_shows_a_full_disk() {
     let full = NodeStatus { disk: DiskState::Full, ..node("n1", Liveness::Up, ByteCount::gib(1)) };
     let down = NodeStatus { liveness: Liveness::Down, ..full.clone() };
 
@@ -105,7 +107,7 @@ fn a_node_whose_disk_takes_no_writes_is_not_just_up() {
 }
 
 #[test]
-fn a_node_that_is_up_and_no_member_is_shown_as_one_that_waits() {
+fn status_shows_membership_state() {
     let up = |member| NodeStatus { member, ..node("n4", Liveness::Up, ByteCount(0)) };
 
     assert_eq!(status::row(&up(MemberState::Waiting))[0], "waiting to join");
@@ -114,10 +116,10 @@ fn a_node_that_is_up_and_no_member_is_shown_as_one_that_waits() {
 }
 
 #[test]
-fn output_is_a_table_unless_asked_otherwise() {
+fn output_format_defaults_to_table() {
     let cli = parse("quorate status").unwrap();
 
-    assert_eq!(cli.global.output, Output::Table);
+    assert_eq!(cli.global.output, OutputFormat::Table);
     assert!(matches!(cli.command, Command::Status));
 }
 
@@ -172,9 +174,9 @@ fn status_shows_health_then_nodes_then_the_next_step() {
         next: Some("quorate key create NAME".to_owned()),
     };
 
-    let screen = status::render(&status);
+    let output = status::render(&status);
 
-    let lines: Vec<&str> = screen.lines().collect();
+    let lines: Vec<&str> = output.lines().collect();
     assert_eq!(lines[0], "HEALTH_WARN  1/2 nodes up");
     assert_eq!(lines[1], "  NODE_DOWN: n2 is silent");
     assert_eq!(lines[2], "    Fix: start it");
@@ -186,14 +188,14 @@ fn status_shows_health_then_nodes_then_the_next_step() {
 }
 
 #[test]
-fn a_location_says_whether_the_owners_agree() {
+fn locate_reports_whether_replicas_agree() {
     let replica = |name: &str, stamp: &str| Replica {
         name: name.to_owned(),
         node_id: NodeId::from_bytes([7; 16]),
         zone: Zone::new("a"),
         role: Role::Owner,
         liveness: Liveness::Up,
-        holding: Holding::Object,
+        holding: ReplicaContent::Object,
         stamp: Some(stamp.to_owned()),
     };
     let mut location = Location {
@@ -207,10 +209,10 @@ fn a_location_says_whether_the_owners_agree() {
 
     let agreed = ring::render_location(&location);
     location.replicas.push(replica("n3", "4"));
-    let torn = ring::render_location(&location);
+    let diverged = ring::render_location(&location);
 
     assert!(agreed.contains("All responding replicas agree (2 responded)."), "{agreed}");
-    assert!(torn.contains("The replicas differ"), "{torn}");
+    assert!(diverged.contains("The replicas differ"), "{diverged}");
 }
 
 #[test]
@@ -233,14 +235,14 @@ fn the_ring_shows_each_share() {
         }],
     };
 
-    let screen = ring::render_ring(&report);
+    let output = ring::render_ring(&report);
 
-    assert!(screen.contains("balance 1.020"), "{screen}");
-    assert!(screen.contains("████████████············"), "{screen}");
+    assert!(output.contains("balance 1.020"), "{output}");
+    assert!(output.contains("████████████············"), "{output}");
 }
 
 #[test]
-fn each_worker_says_what_it_did_and_what_it_waits_for() {
+fn workers_output_shows_state_and_last_result() {
     let waiting = WorkerInfo {
         name: "extent fetcher".to_owned(),
         activity: WorkerActivity::Waiting,
@@ -268,22 +270,23 @@ fn each_worker_says_what_it_did_and_what_it_waits_for() {
     };
     let report = WorkersReport { node: "n1".to_owned(), workers: vec![waiting, scrubber] };
 
-    let screen = workers::render(&report);
+    let output = workers::render(&report);
 
-    let lines: Vec<&str> = screen.lines().collect();
-    let [_, _, fetcher, scrubber, error] = lines[..] else { panic!("{screen}") };
-    for told in ["idle, next within 4s", "1m 1s ago", "12 ms", "3 extents", "40 extents"] {
-        assert!(fetcher.contains(told), "{screen}");
+    let lines: Vec<&str> = output.lines().collect();
+    let [_, _, fetcher, scrubber, error] = lines[..] else { panic!("{output}") };
+    for expected in ["idle, next within 4s", "1m 1s ago", "12 ms", "3 extents", "40 extents"] {
+        assert!(fetcher.contains(expected), "{output}");
     }
-    assert!(scrubber.contains("running for 3d 4h") && scrubber.ends_with("2 MiB"), "{screen}");
+    assert!(scrubber.contains("running for 3d 4h") && scrubber.ends_with("2 MiB"), "{output}");
     assert_eq!(error, "extent fetcher failed and will retry: the disk is full");
 }
 
 #[test]
-fn the_servers_advice_is_found_in_an_error() {
-    let refusal = AdminError::new(ErrorKind::NotFound, "there is no bucket 'b'").next("list them");
+fn next_step_is_extracted_from_admin_error() {
+    let admin_error =
+        AdminError::new(ErrorKind::NotFound, "there is no bucket 'b'").next("list them");
 
-    let error = anyhow::Error::from(refusal);
+    let error = anyhow::Error::from(admin_error);
 
     assert_eq!(next_step(&error), Some("list them"));
     assert_eq!(format!("{error:#}"), "there is no bucket 'b'");

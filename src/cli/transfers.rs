@@ -10,18 +10,18 @@ use crate::env::{Clock, Monotonic, OsClock};
 use crate::topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
 use crate::types::ByteCount;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, age, bar, or_dash};
+use super::table::{Table, format_duration, or_dash, progress_bar};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum time for which the polled node may be unreachable, for example during an upgrade.
-const AWAY_MAX: Duration = Duration::from_secs(120);
+const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(120);
 
 /// Maximum number of wait reasons shown per node.
-const WAITS_SHOWN: usize = 3;
+const MAX_WAIT_REASONS: usize = 3;
 
 #[derive(Args, Debug)]
 pub(super) struct TransfersArgs {
@@ -32,7 +32,7 @@ pub(super) struct TransfersArgs {
 
 /// Flags that make a command wait for the rebalance that it starts.
 #[derive(Args, Debug)]
-pub(super) struct Waiting {
+pub(super) struct WaitArgs {
     /// Show progress and wait until the rebalance has finished
     #[arg(long)]
     pub(super) wait: bool,
@@ -45,35 +45,35 @@ pub(super) struct Waiting {
 struct Sample {
     transfers: Transfers,
     at: Monotonic,
-    paces: BTreeMap<String, ByteCount>,
+    rates: BTreeMap<String, ByteCount>,
 }
 
 impl Sample {
     async fn take(
         admin: &AdminClient,
         clock: &OsClock,
-        former: Option<&Self>,
+        previous: Option<&Self>,
     ) -> anyhow::Result<Self> {
         let transfers: Transfers = admin.get("/v1/transfers").await?;
         let at = clock.monotonic();
-        let mut paces = BTreeMap::new();
-        if let Some(former) = former {
-            let millis = at.since(former.at).as_millis().max(1);
+        let mut rates = BTreeMap::new();
+        if let Some(previous) = previous {
+            let millis = at.since(previous.at).as_millis().max(1);
             for node in &transfers.nodes {
                 let same = |other: &&NodeTransfer| other.name == node.name;
-                let Some(before) = former.transfers.nodes.iter().find(same) else { continue };
+                let Some(before) = previous.transfers.nodes.iter().find(same) else { continue };
                 let (now, then) = (node.transfer.bytes_fetched, before.transfer.bytes_fetched);
                 // A node's counter resets when the node restarts.
-                let pace = u128::from(now.saturating_sub(then)) * 1_000 / millis;
-                let pace = ByteCount(u64::try_from(pace).unwrap_or(u64::MAX));
-                paces.insert(node.name.clone(), pace);
+                let rate = u128::from(now.saturating_sub(then)) * 1_000 / millis;
+                let rate = ByteCount(u64::try_from(rate).unwrap_or(u64::MAX));
+                rates.insert(node.name.clone(), rate);
             }
         }
-        Ok(Self { transfers, at, paces })
+        Ok(Self { transfers, at, rates })
     }
 
-    fn screen(&self) -> String {
-        render(&self.transfers, &self.paces)
+    fn to_text(&self) -> String {
+        render(&self.transfers, &self.rates)
     }
 }
 
@@ -81,7 +81,7 @@ impl Sample {
 pub(super) async fn run(
     admin: &AdminClient,
     args: TransfersArgs,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let clock = OsClock::new();
     let mut sample = Sample::take(admin, &clock, None).await?;
@@ -90,24 +90,24 @@ pub(super) async fn run(
         sample = follow(admin, None, |sample| {
             if is_terminal {
                 // Lines may wrap in the terminal, so the whole screen is redrawn.
-                drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.screen()));
+                drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.to_text()));
             }
         })
         .await?;
         if is_terminal {
             drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H"));
         }
-    } else if sample.transfers.is_moving && output == Output::Table {
-        clock.sleep(LOOK_EVERY).await;
+    } else if sample.transfers.is_moving && output == OutputFormat::Table {
+        clock.sleep(POLL_INTERVAL).await;
         sample = Sample::take(admin, &clock, Some(&sample)).await?;
     }
-    Report::of(output, &sample.transfers, |_| sample.screen())
+    Report::formatted(output, &sample.transfers, |_| sample.to_text())
 }
 
-impl Waiting {
+impl WaitArgs {
     /// Waits until the rebalance finishes or the timeout expires.
-    pub(super) async fn until_over(&self, admin: &AdminClient) -> anyhow::Result<()> {
-        let (is_terminal, mut told) = (std::io::stderr().is_terminal(), None);
+    pub(super) async fn wait_for_rebalance(&self, admin: &AdminClient) -> anyhow::Result<()> {
+        let (is_terminal, mut expected) = (std::io::stderr().is_terminal(), None);
         let show = |sample: &Sample| {
             let Some(progress) = &sample.transfers.progress else { return };
             let reencoding = super::reencoding::summary(&sample.transfers);
@@ -117,7 +117,7 @@ impl Waiting {
             let state = (tenths, progress.stalled.is_some());
             if is_terminal {
                 drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
-            } else if told.replace(state) != Some(state) {
+            } else if expected.replace(state) != Some(state) {
                 // Without a terminal, a line is printed only for each 10% of progress or change of
                 // stall state, to keep logs short.
                 drop(writeln!(std::io::stderr(), "{line}"));
@@ -143,14 +143,16 @@ async fn follow(
     let mut sample = Sample::take(admin, &clock, None).await?;
     loop {
         show(&sample);
-        let is_late = deadline.is_some_and(|deadline| clock.monotonic() >= deadline);
-        if !sample.transfers.is_moving || is_late {
+        let timed_out = deadline.is_some_and(|deadline| clock.monotonic() >= deadline);
+        if !sample.transfers.is_moving || timed_out {
             return Ok(sample);
         }
-        clock.sleep(LOOK_EVERY).await;
+        clock.sleep(POLL_INTERVAL).await;
         match Sample::take(admin, &clock, Some(&sample)).await {
             Ok(next) => sample = next,
-            Err(error) if clock.monotonic().since(sample.at) >= AWAY_MAX => return Err(error),
+            Err(error) if clock.monotonic().since(sample.at) >= MAX_UNREACHABLE_TIME => {
+                return Err(error);
+            }
             Err(_) => {}
         }
     }
@@ -158,10 +160,10 @@ async fn follow(
 
 /// Renders a plan's progress bar, elapsed time and estimated remaining time.
 pub(super) fn progress_line(progress: &PlanProgress) -> String {
-    let mut line = bar(progress.done, progress.partitions);
-    line.push_str(&format!(" · {} elapsed", age(progress.elapsed_seconds)));
+    let mut line = progress_bar(progress.done, progress.partitions);
+    line.push_str(&format!(" · {} elapsed", format_duration(progress.elapsed_seconds)));
     if let Some(left) = progress.left_seconds {
-        line.push_str(&format!(" · about {} left", age(left)));
+        line.push_str(&format!(" · about {} left", format_duration(left)));
     }
     if let Some(reason) = &progress.stalled {
         line.push_str(&format!(" · stalled: {reason}"));
@@ -170,7 +172,7 @@ pub(super) fn progress_line(progress: &PlanProgress) -> String {
 }
 
 /// Renders the report as text.
-fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String {
+fn render(transfers: &Transfers, rates: &BTreeMap<String, ByteCount>) -> String {
     let mut text = match &transfers.progress {
         None => format!(
             "No rebalance is in progress. Layout version {} is active.\n",
@@ -185,9 +187,9 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
         .iter()
         .partition(|node| node.transfer.safe_to_power_off || node.transfer.keep_disks.is_some());
     if transfers.is_moving {
-        text.push_str(&nodes(&members, paces));
+        text.push_str(&nodes(&members, rates));
         for node in &members {
-            text.push_str(&waits(&node.name, &node.transfer));
+            text.push_str(&render_wait_reasons(&node.name, &node.transfer));
         }
     }
     text.push_str(&super::reencoding::render(transfers));
@@ -216,7 +218,7 @@ pub(super) fn removed_line(name: &str, risk: Option<&str>) -> String {
     }
 }
 
-fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> String {
+fn nodes(members: &[&NodeTransfer], rates: &BTreeMap<String, ByteCount>) -> String {
     let mut table = Table::new(&[
         "Node",
         ">Copied",
@@ -234,22 +236,22 @@ fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> Stri
             transfer.to_hand_on.to_string(),
             transfer.extents_missing.to_string(),
             ByteCount(transfer.bytes_fetched).to_string(),
-            or_dash(paces.get(name).map(|pace| format!("{pace}/s"))),
+            or_dash(rates.get(name).map(|rate| format!("{rate}/s"))),
         ]);
     }
     table.render()
 }
 
 /// Renders the reasons why a node's transfers are waiting.
-fn waits(name: &str, transfer: &TransferProgress) -> String {
+fn render_wait_reasons(name: &str, transfer: &TransferProgress) -> String {
     let mut text = String::new();
     if transfer.is_paused {
         text.push_str(&format!(
             "Repair is paused on {name}, which blocks its transfers; run 'quorate repair resume'\n"
         ));
     }
-    for what in transfer.waits.iter().take(WAITS_SHOWN) {
-        text.push_str(&format!("{name} is waiting: {what}\n"));
+    for reason in transfer.waits.iter().take(MAX_WAIT_REASONS) {
+        text.push_str(&format!("{name} is waiting: {reason}\n"));
     }
     text
 }
@@ -294,29 +296,29 @@ mod tests {
     }
 
     #[test]
-    fn transfers_show_how_far_each_node_is_and_what_it_waits_for() {
-        let paces = BTreeMap::from([("n4".to_owned(), ByteCount::mib(2))]);
+    fn transfers_show_progress_and_wait_reasons_per_node() {
+        let rates = BTreeMap::from([("n4".to_owned(), ByteCount::mib(2))]);
 
-        let screen = render(&moving(), &paces);
+        let output = render(&moving(), &rates);
 
-        assert!(screen.starts_with("add n4 (zone b, 10 GiB)\n[#######...."), "{screen}");
-        assert!(screen.contains("25%  50/200 partitions · 1m 0s elapsed · about 3m 0s left"));
-        for told in
+        assert!(output.starts_with("add n4 (zone b, 10 GiB)\n[#######...."), "{output}");
+        assert!(output.contains("25%  50/200 partitions · 1m 0s elapsed · about 3m 0s left"));
+        for expected in
             ["40/192", "3 MiB", "2 MiB/s", "n4 is waiting: partition 9", "n3 did not respond"]
         {
-            assert!(screen.contains(told), "{told}: {screen}");
+            assert!(output.contains(expected), "{expected}: {output}");
         }
-        assert!(screen.ends_with("n2 is no longer a member: safe to power off\n"), "{screen}");
+        assert!(output.ends_with("n2 is no longer a member: safe to power off\n"), "{output}");
     }
 
     #[test]
-    fn a_member_is_never_said_to_be_safe_to_power_off() {
+    fn member_is_never_reported_safe_to_power_off() {
         let mut still = Transfers { is_moving: false, progress: None, ..moving() };
         still.nodes.truncate(1);
 
-        let screen = render(&still, &BTreeMap::new());
+        let output = render(&still, &BTreeMap::new());
 
-        assert!(screen.starts_with("No rebalance is in progress. Layout version 9"), "{screen}");
-        assert!(!screen.contains("power off"), "{screen}");
+        assert!(output.starts_with("No rebalance is in progress. Layout version 9"), "{output}");
+        assert!(!output.contains("power off"), "{output}");
     }
 }

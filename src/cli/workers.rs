@@ -3,15 +3,15 @@
 use crate::admin::{WorkerActivity, WorkerInfo, WorkersReport};
 use crate::types::ByteCount;
 
-use super::Output;
+use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
-use super::table::{Table, age, or_dash};
+use super::table::{Table, format_duration, or_dash};
 
 /// Runs `quorate workers`.
-pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
     let report: WorkersReport = admin.get("/v1/workers").await?;
-    Report::of(output, &report, render)
+    Report::formatted(output, &report, render)
 }
 
 /// Renders the report as text.
@@ -22,14 +22,14 @@ pub(super) fn render(report: &WorkersReport) -> String {
         let last = worker.last.as_ref();
         table.row([
             worker.name.clone(),
-            now(worker),
-            or_dash(last.map(|last| format!("{} ago", span(last.ago_ms)))),
-            or_dash(last.map(|last| span(last.took_ms))),
-            or_dash(last.and_then(|last| amount(worker, last.count))),
-            or_dash(amount(worker, worker.total)),
+            describe_state(worker),
+            or_dash(last.map(|last| format!("{} ago", format_millis(last.ago_ms)))),
+            or_dash(last.map(|last| format_millis(last.took_ms))),
+            or_dash(last.and_then(|last| format_count(worker, last.count))),
+            or_dash(format_count(worker, worker.total)),
         ]);
     }
-    let broken = report.workers.iter().filter_map(|worker| {
+    let failures = report.workers.iter().filter_map(|worker| {
         let error = worker.error.as_ref()?;
         Some(format!("{} failed and will retry: {error}\n", worker.name))
     });
@@ -37,16 +37,16 @@ pub(super) fn render(report: &WorkersReport) -> String {
         "Background workers on {}\n{}{}",
         report.node,
         table.render(),
-        broken.collect::<String>()
+        failures.collect::<String>()
     )
 }
 
-fn now(worker: &WorkerInfo) -> String {
-    let next = worker.next_in_ms.map(span);
+fn describe_state(worker: &WorkerInfo) -> String {
+    let next = worker.next_in_ms.map(format_millis);
     match (worker.activity, next, worker.is_called) {
         (WorkerActivity::Done, ..) => "done".to_owned(),
         (WorkerActivity::Working, ..) => {
-            format!("running for {}", span(worker.working_ms.unwrap_or_default()))
+            format!("running for {}", format_millis(worker.working_ms.unwrap_or_default()))
         }
         (WorkerActivity::Waiting, Some(next), false) => format!("idle, next in {next}"),
         (WorkerActivity::Waiting, Some(next), true) => format!("idle, next within {next}"),
@@ -55,15 +55,15 @@ fn now(worker: &WorkerInfo) -> String {
 }
 
 /// Formats `count` with the worker's unit. Returns `None` if the worker has no counter.
-fn amount(worker: &WorkerInfo, count: u64) -> Option<String> {
-    let counts = worker.counts.as_deref()?;
-    Some(match counts {
+fn format_count(worker: &WorkerInfo, count: u64) -> Option<String> {
+    let unit = worker.counts.as_deref()?;
+    Some(match unit {
         "bytes" => ByteCount(count).to_string(),
-        _ => format!("{count} {counts}"),
+        _ => format!("{count} {unit}"),
     })
 }
 
 /// Formats a duration in milliseconds if it is under a second, and in larger units otherwise.
-fn span(millis: u64) -> String {
-    if millis < 1_000 { format!("{millis} ms") } else { age(millis / 1_000) }
+fn format_millis(millis: u64) -> String {
+    if millis < 1_000 { format!("{millis} ms") } else { format_duration(millis / 1_000) }
 }

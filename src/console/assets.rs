@@ -6,17 +6,17 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, Uri, header};
 use ring::digest::{Context, SHA256};
 
-use super::refusal::Refusal;
+use super::error::ConsoleError;
 
 /// Content Security Policy of the application. It may run only its own scripts, connect only to its
 /// own node, and never turn a string into markup.
-const OF_PAGE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+const PAGE_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types xml";
 
 /// Content Security Policy of the preview frame. The frame has an opaque origin, so it cannot read
 /// the session, and it has no network access.
-const OF_SANDBOX: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
+const SANDBOX_CSP: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
     style-src 'self'; img-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 struct Asset {
@@ -75,7 +75,7 @@ const ASSETS: &[Asset] = assets![
 
 /// ETag shared by all assets. Browsers revalidate it on every visit, so an upgrade takes effect
 /// immediately.
-static EDITION: LazyLock<String> = LazyLock::new(|| {
+static ASSETS_ETAG: LazyLock<String> = LazyLock::new(|| {
     let mut hash = Context::new(&SHA256);
     ASSETS.iter().for_each(|asset| hash.update(asset.text.as_bytes()));
     format!("\"{}\"", hex::encode(&hash.finish().as_ref()[..12]))
@@ -90,21 +90,22 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-pub(super) async fn serve(uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(super) async fn serve(uri: Uri, headers: HeaderMap) -> Result<Response, ConsoleError> {
     let name = uri.path().rsplit('/').next().filter(|name| !name.is_empty());
     let name = name.unwrap_or("index.html");
     let asset = ASSETS.iter().find(|asset| asset.name == name);
-    let asset = asset.ok_or_else(|| Refusal::NoPath(uri.path().to_owned()))?;
-    let told = [
+    let asset = asset.ok_or_else(|| ConsoleError::PathNotFound(uri.path().to_owned()))?;
+    let response_headers = [
         ("content-type", content_type(name)),
-        ("content-security-policy", if name == "sandbox.html" { OF_SANDBOX } else { OF_PAGE }),
+        ("content-security-policy", if name == "sandbox.html" { SANDBOX_CSP } else { PAGE_CSP }),
         ("cache-control", "no-cache"),
-        ("etag", EDITION.as_str()),
+        ("etag", ASSETS_ETAG.as_str()),
     ];
-    let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|tag| tag == EDITION.as_str());
-    Ok(match is_known {
-        true => (StatusCode::NOT_MODIFIED, told).into_response(),
-        false => (told, asset.text).into_response(),
+    let is_cached =
+        headers.get(header::IF_NONE_MATCH).is_some_and(|tag| tag == ASSETS_ETAG.as_str());
+    Ok(match is_cached {
+        true => (StatusCode::NOT_MODIFIED, response_headers).into_response(),
+        false => (response_headers, asset.text).into_response(),
     })
 }
 
@@ -113,9 +114,9 @@ mod tests {
     use super::ASSETS;
 
     #[test]
-    fn every_file_of_the_folder_is_served() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/assets");
-        let entries = std::fs::read_dir(folder).unwrap();
+    fn every_asset_file_is_served() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/assets");
+        let entries = std::fs::read_dir(directory).unwrap();
         let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
 
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_small_and_each_file_says_what_it_is_for() {
+    fn assets_are_small_and_have_header_comments() {
         assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 300_000);
         for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".js")) {
             assert!(asset.text.starts_with("// "), "{}", asset.name);

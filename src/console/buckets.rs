@@ -14,13 +14,13 @@ use crate::registry::settings::{OpenUploads, Quota, Right, Rights, StorageAmount
 use crate::registry::{BucketRecord, Credential, Registry, Versioning};
 use crate::replication::Level;
 
-use super::front::Shared;
-use super::refusal::Refusal;
-use super::sessions::Holder;
+use super::error::ConsoleError;
+use super::frontend::ConsoleState;
+use super::sessions::Principal;
 
 /// A bucket as presented to a session.
 #[derive(Serialize)]
-pub(super) struct SeenBucket {
+pub(super) struct BucketView {
     name: String,
     created_unix_ms: u64,
     level: Level,
@@ -45,45 +45,47 @@ pub(super) struct SeenBucket {
 }
 
 fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
-    let all = Rights::all().list().into_iter();
-    all.filter(|right| bucket.lets(&credential.owner, *right)).collect()
+    let all_rights = Rights::all().list().into_iter();
+    all_rights.filter(|right| bucket.lets(&credential.owner, *right)).collect()
 }
 
 /// Returns the credential that an operator's requests use for `bucket`: the bucket owner's, or
 /// otherwise the one with the most permissions. This does not escalate privileges, because an
 /// operator can create a credential with full access.
-fn deputy(directory: &Registry, bucket: &BucketRecord) -> Option<Arc<Credential>> {
-    directory.credential_of(&bucket.owner).or_else(|| {
+fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc<Credential>> {
+    registry.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();
-        let credentials = grantees.filter_map(|(owner, _)| directory.credential_of(owner));
+        let credentials = grantees.filter_map(|(owner, _)| registry.credential_of(owner));
         credentials.max_by_key(|credential| rights(bucket, credential).len())
     })
 }
 
-impl Shared {
+impl ConsoleState {
     /// Returns the credential that signs the session's requests for `bucket`.
     pub(super) fn credential_for(
         &self,
-        holder: &Holder,
+        principal: &Principal,
         bucket: &str,
-    ) -> Result<Arc<Credential>, Refusal> {
-        if let Holder::Owner(credential) = holder {
+    ) -> Result<Arc<Credential>, ConsoleError> {
+        if let Principal::Owner(credential) = principal {
             return Ok(Arc::clone(credential));
         }
         self.check_ready()?;
-        let directory = self.config.catalog.directory();
-        let record = directory.bucket(bucket).ok_or_else(|| Refusal::NoBucket(bucket.into()))?;
-        deputy(directory, &record).ok_or_else(|| Refusal::NoCredential(bucket.into()))
+        let registry = self.config.catalog.directory();
+        let record =
+            registry.bucket(bucket).ok_or_else(|| ConsoleError::NoBucket(bucket.into()))?;
+        operator_credential(registry, &record)
+            .ok_or_else(|| ConsoleError::NoCredential(bucket.into()))
     }
 
     /// Describes `bucket`. Returns `None` if the session has no access to it.
-    fn seen(&self, holder: &Holder, bucket: &BucketRecord) -> Option<SeenBucket> {
-        let credential = match holder {
-            Holder::Operator => deputy(self.config.catalog.directory(), bucket),
-            Holder::Owner(credential) if rights(bucket, credential).is_empty() => return None,
-            Holder::Owner(credential) => Some(Arc::clone(credential)),
+    fn view(&self, principal: &Principal, bucket: &BucketRecord) -> Option<BucketView> {
+        let credential = match principal {
+            Principal::Operator => operator_credential(self.config.catalog.directory(), bucket),
+            Principal::Owner(credential) if rights(bucket, credential).is_empty() => return None,
+            Principal::Owner(credential) => Some(Arc::clone(credential)),
         };
-        Some(SeenBucket {
+        Some(BucketView {
             name: bucket.name.to_string(),
             created_unix_ms: bucket.created.0,
             level: bucket.level,
@@ -106,28 +108,28 @@ impl Shared {
     }
 }
 
-pub(super) async fn all(
-    State(shared): State<Arc<Shared>>,
-    holder: Holder,
-) -> Result<Json<Vec<SeenBucket>>, Refusal> {
+pub(super) async fn list_buckets(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
+) -> Result<Json<Vec<BucketView>>, ConsoleError> {
     shared.check_ready()?;
     let buckets = shared.config.catalog.directory().buckets();
-    Ok(Json(buckets.iter().filter_map(|bucket| shared.seen(&holder, bucket)).collect()))
+    Ok(Json(buckets.iter().filter_map(|bucket| shared.view(&principal, bucket)).collect()))
 }
 
-pub(super) async fn one(
-    State(shared): State<Arc<Shared>>,
-    holder: Holder,
+pub(super) async fn get_bucket(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
     Path(name): Path<String>,
-) -> Result<Json<SeenBucket>, Refusal> {
+) -> Result<Json<BucketView>, ConsoleError> {
     shared.check_ready()?;
     let catalog = &shared.config.catalog;
-    let missing = || Refusal::NoBucket(name.clone());
+    let missing = || ConsoleError::NoBucket(name.clone());
     let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
-    let seen = shared.seen(&holder, &bucket).ok_or_else(missing)?;
+    let view = shared.view(&principal, &bucket).ok_or_else(missing)?;
     // Hide usage from write-only credentials, because it reveals what other clients wrote.
-    let may_know = holder == Holder::Operator || seen.rights.contains(&Right::Read);
-    let usage = if may_know { Some(catalog.usage_of(&bucket).await) } else { None };
+    let may_see_usage = principal == Principal::Operator || view.rights.contains(&Right::Read);
+    let usage = if may_see_usage { Some(catalog.usage_of(&bucket).await) } else { None };
     let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
-    Ok(Json(SeenBucket { holds, open_uploads, ..seen }))
+    Ok(Json(BucketView { holds, open_uploads, ..view }))
 }

@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::percent;
 
-use super::front::Shared;
-use super::refusal::Refusal;
-use super::relay::{DOWNLOADS, HOST};
-use super::sessions::Holder;
+use super::error::ConsoleError;
+use super::frontend::ConsoleState;
+use super::proxy::{DOWNLOAD_PREFIX, HOST};
+use super::sessions::Principal;
 
 /// Validity of a download URL. The browser must start the download within this time.
-const DOWNLOAD_LIFE: Duration = Duration::from_secs(60);
+const DOWNLOAD_EXPIRY: Duration = Duration::from_secs(60);
 /// Maximum validity of a presigned URL that S3 allows, in seconds.
-const SECONDS_MAX: u64 = 7 * 86_400;
+const EXPIRY_SECONDS_MAX: u64 = 7 * 86_400;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -46,10 +46,10 @@ pub(super) struct Link {
 
 impl Share {
     /// Validates the parameters and returns the host to sign the URL for.
-    fn host(&self) -> Result<String, Refusal> {
-        if !(1..=SECONDS_MAX).contains(&self.seconds) {
-            return Err(Refusal::Invalid(format!(
-                "the link expiry must be between 1 and {SECONDS_MAX} seconds"
+    fn host(&self) -> Result<String, ConsoleError> {
+        if !(1..=EXPIRY_SECONDS_MAX).contains(&self.seconds) {
+            return Err(ConsoleError::Invalid(format!(
+                "the link expiry must be between 1 and {EXPIRY_SECONDS_MAX} seconds"
             )));
         }
         let uri = self.endpoint.parse::<Uri>().ok().filter(|uri| {
@@ -58,7 +58,7 @@ impl Share {
                 && uri.query().is_none()
         });
         uri.and_then(|uri| uri.authority().map(ToString::to_string)).ok_or_else(|| {
-            Refusal::Invalid(format!(
+            ConsoleError::Invalid(format!(
                 "'{}' is not a valid endpoint: use the form https://HOST:PORT",
                 self.endpoint
             ))
@@ -66,16 +66,16 @@ impl Share {
     }
 }
 
-pub(super) async fn make(
-    State(shared): State<Arc<Shared>>,
-    holder: Holder,
+pub(super) async fn create_link(
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
     request: Result<Json<LinkRequest>, JsonRejection>,
-) -> Result<Json<Link>, Refusal> {
-    let Json(request) = request.map_err(|fault| Refusal::Invalid(fault.body_text()))?;
-    let credential = shared.credential_for(&holder, &request.bucket)?;
+) -> Result<Json<Link>, ConsoleError> {
+    let Json(request) = request.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    let credential = state.credential_for(&principal, &request.bucket)?;
     let object = format!("{}/{}", request.bucket, request.key);
     let mut target = "/".to_owned();
-    let (start, host, life) = match &request.share {
+    let (start, host, expiry) = match &request.share {
         Some(share) => {
             match object.split('/').any(|segment| matches!(segment, "." | "..")) {
                 true => percent::encode_component(&mut target, &object),
@@ -88,7 +88,7 @@ pub(super) async fn make(
             // Encode slashes too, because the browser would otherwise resolve `..` segments in the
             // key.
             percent::encode_component(&mut target, &object);
-            (DOWNLOADS, HOST.to_owned(), DOWNLOAD_LIFE)
+            (DOWNLOAD_PREFIX, HOST.to_owned(), DOWNLOAD_EXPIRY)
         }
     };
     if let Some(version) = &request.version {
@@ -96,8 +96,8 @@ pub(super) async fn make(
         percent::encode_component(&mut target, version);
     }
     let signed =
-        shared.signer(&credential).presign(&host, &target, shared.config.clock.wall(), life);
-    let signed =
-        signed.ok_or_else(|| Refusal::Invalid(format!("cannot create a URL for '{object}'")))?;
+        state.signer(&credential).presign(&host, &target, state.config.clock.wall(), expiry);
+    let signed = signed
+        .ok_or_else(|| ConsoleError::Invalid(format!("cannot create a URL for '{object}'")))?;
     Ok(Json(Link { url: format!("{start}{signed}") }))
 }

@@ -16,11 +16,11 @@
 
 mod assets;
 mod buckets;
-mod front;
+mod error;
+mod frontend;
 mod links;
-mod refusal;
-mod relay;
+mod proxy;
 mod sessions;
 
-pub use front::{Console, ConsoleConfig, S3Ports};
-pub use relay::Api;
+pub use frontend::{Console, ConsoleConfig, S3Ports};
+pub use proxy::Api;

@@ -11,18 +11,18 @@ use crate::env::{Entropy, Monotonic};
 use crate::registry::Credential;
 
 /// Time without requests after which a session expires.
-const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Maximum lifetime of a session, regardless of activity.
 const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
 /// Maximum number of sessions per credential, and for all operators together. A further sign-in
 /// evicts the least recently used session.
-const OF_ONE_MAX: usize = 32;
+const SESSIONS_PER_PRINCIPAL_MAX: usize = 32;
 /// Maximum total number of sessions. Operators can still sign in when it is reached.
 const SESSIONS_MAX: usize = 4_096;
 
 /// The authenticated identity of a session.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Holder {
+pub(super) enum Principal {
     /// A user who signed in with the admin token.
     Operator,
     /// A user who signed in with this credential.
@@ -31,9 +31,9 @@ pub(super) enum Holder {
 
 /// SHA-256 hash of a secret. Comparing hashes instead of secrets avoids timing side channels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Fingerprint([u8; 32]);
+pub(super) struct SecretHash([u8; 32]);
 
-impl Fingerprint {
+impl SecretHash {
     pub(super) fn of(secret: &str) -> Self {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest(&SHA256, secret.as_bytes()).as_ref());
@@ -47,55 +47,57 @@ impl Fingerprint {
 }
 
 struct Session {
-    holder: Holder,
-    begun: Monotonic,
-    used: Monotonic,
+    principal: Principal,
+    created: Monotonic,
+    last_used: Monotonic,
 }
 
 impl Session {
-    fn is_over(&self, now: Monotonic) -> bool {
-        now.since(self.used) >= IDLE_MAX || now.since(self.begun) >= AGE_MAX
+    fn is_expired(&self, now: Monotonic) -> bool {
+        now.since(self.last_used) >= IDLE_TIMEOUT || now.since(self.created) >= AGE_MAX
     }
 }
 
 /// The sessions of a node, indexed by the hash of their token.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<Fingerprint, Session>>);
+pub(super) struct Sessions(Mutex<BTreeMap<SecretHash, Session>>);
 
 impl Sessions {
     /// Creates a session and returns its token. Returns `None` if the node has reached its session
     /// limit.
-    pub(super) fn begin(
+    pub(super) fn create(
         &self,
-        holder: Holder,
+        principal: Principal,
         now: Monotonic,
         entropy: &dyn Entropy,
     ) -> Option<String> {
         let mut sessions = self.0.lock();
-        sessions.retain(|_, session| !session.is_over(now));
-        let own = || sessions.iter().filter(|(_, session)| session.holder == holder);
-        if own().count() >= OF_ONE_MAX {
-            let idlest = own().min_by_key(|(_, session)| session.used).map(|(name, _)| *name)?;
-            sessions.remove(&idlest);
+        sessions.retain(|_, session| !session.is_expired(now));
+        let own = || sessions.iter().filter(|(_, session)| session.principal == principal);
+        if own().count() >= SESSIONS_PER_PRINCIPAL_MAX {
+            let least_recent =
+                own().min_by_key(|(_, session)| session.last_used).map(|(name, _)| *name)?;
+            sessions.remove(&least_recent);
         }
-        if sessions.len() >= SESSIONS_MAX && holder != Holder::Operator {
+        if sessions.len() >= SESSIONS_MAX && principal != Principal::Operator {
             return None;
         }
         let token = hex::encode([entropy.next_id(), entropy.next_id()].concat());
-        sessions.insert(Fingerprint::of(&token), Session { holder, begun: now, used: now });
+        sessions
+            .insert(SecretHash::of(&token), Session { principal, created: now, last_used: now });
         Some(token)
     }
 
     /// Returns the identity of an unexpired session and resets its idle timer.
-    pub(super) fn holder(&self, token: &str, now: Monotonic) -> Option<Holder> {
+    pub(super) fn principal(&self, token: &str, now: Monotonic) -> Option<Principal> {
         let mut sessions = self.0.lock();
-        let session = sessions.get_mut(&Fingerprint::of(token)).filter(|it| !it.is_over(now))?;
-        session.used = now;
-        Some(session.holder.clone())
+        let session = sessions.get_mut(&SecretHash::of(token)).filter(|it| !it.is_expired(now))?;
+        session.last_used = now;
+        Some(session.principal.clone())
     }
 
-    pub(super) fn end(&self, token: &str) {
-        self.0.lock().remove(&Fingerprint::of(token));
+    pub(super) fn remove(&self, token: &str) {
+        self.0.lock().remove(&SecretHash::of(token));
     }
 }
 
@@ -104,14 +106,16 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use super::{AGE_MAX, Holder, IDLE_MAX, OF_ONE_MAX, SESSIONS_MAX, Sessions};
+    use super::{
+        AGE_MAX, IDLE_TIMEOUT, Principal, SESSIONS_MAX, SESSIONS_PER_PRINCIPAL_MAX, Sessions,
+    };
     use crate::env::{Monotonic, OsEntropy, UnixMillis};
     use crate::registry::{Credential, OwnerId};
 
     const START: Monotonic = Monotonic(Duration::ZERO);
 
-    fn owner(number: usize) -> Holder {
-        Holder::Owner(Arc::new(Credential {
+    fn owner(number: usize) -> Principal {
+        Principal::Owner(Arc::new(Credential {
             access_key_id: format!("QK{number}"),
             secret_access_key: "a secret".to_owned(),
             owner: OwnerId(number.to_string()),
@@ -121,47 +125,47 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_when_it_is_idle_old_or_told_to() {
+    fn session_ends_on_idle_timeout_age_limit_or_sign_out() {
         let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
-        let [idle, busy, left] =
-            [(); 3].map(|()| sessions.begin(owner(1), START, &entropy).unwrap());
+        let [idle, busy, signed_out] =
+            [(); 3].map(|()| sessions.create(owner(1), START, &entropy).unwrap());
 
-        sessions.end(&left);
+        sessions.remove(&signed_out);
 
-        assert!(sessions.holder(&left, START).is_none());
-        assert!(sessions.holder(&idle, START + IDLE_MAX).is_none());
+        assert!(sessions.principal(&signed_out, START).is_none());
+        assert!(sessions.principal(&idle, START + IDLE_TIMEOUT).is_none());
         let mut now = START;
         while now < START + AGE_MAX {
-            assert!(sessions.holder(&busy, now) == Some(owner(1)), "{now:?}");
-            now = now + IDLE_MAX / 2;
+            assert!(sessions.principal(&busy, now) == Some(owner(1)), "{now:?}");
+            now = now + IDLE_TIMEOUT / 2;
         }
-        assert!(sessions.holder(&busy, now).is_none());
+        assert!(sessions.principal(&busy, now).is_none());
     }
 
     #[test]
-    fn who_signs_in_again_and_again_ends_only_its_own_sessions() {
+    fn repeated_sign_in_evicts_only_own_sessions() {
         let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
-        let others = sessions.begin(owner(1), START, &entropy).unwrap();
-        let first = sessions.begin(owner(2), START, &entropy).unwrap();
+        let others = sessions.create(owner(1), START, &entropy).unwrap();
+        let first = sessions.create(owner(2), START, &entropy).unwrap();
         let later = START + Duration::from_secs(1);
 
-        for _ in 0..OF_ONE_MAX {
-            sessions.begin(owner(2), later, &entropy).unwrap();
+        for _ in 0..SESSIONS_PER_PRINCIPAL_MAX {
+            sessions.create(owner(2), later, &entropy).unwrap();
         }
 
-        assert!(sessions.holder(&first, later).is_none());
-        assert!(sessions.holder(&others, later).is_some());
+        assert!(sessions.principal(&first, later).is_none());
+        assert!(sessions.principal(&others, later).is_some());
     }
 
     #[test]
-    fn operators_get_in_when_nobody_else_does() {
+    fn operators_can_sign_in_at_session_limit() {
         let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
         for number in 0..SESSIONS_MAX {
-            sessions.begin(owner(number), START, &entropy).unwrap();
+            sessions.create(owner(number), START, &entropy).unwrap();
         }
 
-        assert!(sessions.begin(owner(SESSIONS_MAX), START, &entropy).is_none());
-        assert!(sessions.begin(Holder::Operator, START, &entropy).is_some());
-        assert!(sessions.begin(owner(SESSIONS_MAX), START + IDLE_MAX, &entropy).is_some());
+        assert!(sessions.create(owner(SESSIONS_MAX), START, &entropy).is_none());
+        assert!(sessions.create(Principal::Operator, START, &entropy).is_some());
+        assert!(sessions.create(owner(SESSIONS_MAX), START + IDLE_TIMEOUT, &entropy).is_some());
     }
 }

@@ -17,12 +17,12 @@ use super::error::{Kind, KvError};
 /// # Errors
 /// Returns a 401 error if the request has no credentials, and a 403 error if they are invalid.
 pub(super) fn authenticate(
-    (directory, signatures): (&Registry, &Authenticator),
+    (registry, signatures): (&Registry, &Authenticator),
     head: &RequestParts,
     now: i64,
     caller: Option<Caller>,
 ) -> Result<Authenticated<Credential>, KvError> {
-    let find = |id: &str| directory.credential(id);
+    let find = |id: &str| registry.credential(id);
     let signed = head.query.has("X-Amz-Signature") || head.query.has("X-Amz-Credential");
     let value = head.headers.get(header::AUTHORIZATION);
     let Some(value) = value else {
@@ -33,21 +33,21 @@ pub(super) fn authenticate(
              ACCESS_KEY_ID:SECRET_ACCESS_KEY' or sign the request with AWS Signature Version 4";
         return Err(KvError::new(Kind::Unauthenticated, message));
     };
-    match bearer(value.as_bytes()) {
+    match parse_bearer(value.as_bytes()) {
         None => Ok(signatures.authenticate(head, now, find)?),
         Some(token) => {
-            let credential = borne(token, caller, find)?;
+            let credential = verify_bearer(token, caller, find)?;
             Ok(Authenticated { credential, payload: Payload::Unsigned })
         }
     }
 }
 
-fn bearer(value: &[u8]) -> Option<&[u8]> {
+fn parse_bearer(value: &[u8]) -> Option<&[u8]> {
     let (scheme, token) = value.split_at_checked(7)?;
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
 }
 
-fn borne(
+fn verify_bearer(
     token: &[u8],
     caller: Option<Caller>,
     find: impl Fn(&str) -> Option<Arc<Credential>>,
@@ -57,15 +57,15 @@ fn borne(
              intercepted; use HTTPS or sign the request";
         return Err(KvError::new(Kind::AccessDenied, message));
     }
-    let wrong = || KvError::new(Kind::AccessDenied, "invalid access key ID or secret access key");
-    let token = std::str::from_utf8(token).map_err(|_| wrong())?;
+    let invalid = || KvError::new(Kind::AccessDenied, "invalid access key ID or secret access key");
+    let token = std::str::from_utf8(token).map_err(|_| invalid())?;
     let (id, secret) = token.split_once(':').ok_or_else(|| {
         let message = "invalid bearer token: expected ACCESS_KEY_ID:SECRET_ACCESS_KEY";
         KvError::new(Kind::AccessDenied, message)
     })?;
-    let credential = find(id).ok_or_else(wrong)?;
-    let same = alike(&hash(&credential.secret_access_key), &hash(secret));
-    if same { Ok(credential) } else { Err(wrong()) }
+    let credential = find(id).ok_or_else(invalid)?;
+    let same = constant_time_eq(&hash(&credential.secret_access_key), &hash(secret));
+    if same { Ok(credential) } else { Err(invalid()) }
 }
 
 /// Hashes a secret, so that the duration of a comparison reveals nothing about the secret.
@@ -73,14 +73,14 @@ fn hash(text: &str) -> Digest {
     digest(&SHA256, text.as_bytes())
 }
 
-fn alike(one: &Digest, other: &Digest) -> bool {
+fn constant_time_eq(one: &Digest, other: &Digest) -> bool {
     let pairs = one.as_ref().iter().zip(other.as_ref());
     pairs.fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{bearer, borne};
+    use super::{parse_bearer, verify_bearer};
     use crate::env::UnixMillis;
     use crate::http::Caller;
     use crate::registry::{Credential, OwnerId};
@@ -101,35 +101,35 @@ mod tests {
         Some(Caller { address: address.parse().ok(), encrypted: false })
     }
 
-    fn taken(token: &str, caller: Option<Caller>) -> bool {
-        borne(token.as_bytes(), caller, find).is_ok()
+    fn is_accepted(token: &str, caller: Option<Caller>) -> bool {
+        verify_bearer(token.as_bytes(), caller, find).is_ok()
     }
 
     #[test]
-    fn a_bearer_token_is_taken_where_nobody_can_listen() {
+    fn bearer_token_is_accepted_only_over_tls_or_loopback() {
         let encrypted = Caller { address: "192.0.2.1:5".parse().ok(), encrypted: true };
 
-        assert!(taken("QK1:secret", from("127.0.0.1:5")));
-        assert!(taken("QK1:secret", from("[::1]:5")));
-        assert!(taken("QK1:secret", from("[::ffff:127.0.0.1]:5")));
-        assert!(taken("QK1:secret", Some(encrypted)));
-        assert!(!taken("QK1:secret", from("192.0.2.1:5")));
-        assert!(!taken("QK1:secret", Some(Caller { address: None, encrypted: false })));
-        assert!(!taken("QK1:secret", None));
+        assert!(is_accepted("QK1:secret", from("127.0.0.1:5")));
+        assert!(is_accepted("QK1:secret", from("[::1]:5")));
+        assert!(is_accepted("QK1:secret", from("[::ffff:127.0.0.1]:5")));
+        assert!(is_accepted("QK1:secret", Some(encrypted)));
+        assert!(!is_accepted("QK1:secret", from("192.0.2.1:5")));
+        assert!(!is_accepted("QK1:secret", Some(Caller { address: None, encrypted: false })));
+        assert!(!is_accepted("QK1:secret", None));
     }
 
     #[test]
-    fn a_wrong_half_is_refused() {
+    fn wrong_key_id_or_secret_is_rejected() {
         for wrong in ["QK1:other", "QK2:secret", "QK1", "", ":", "QK1:secret "] {
-            assert!(!taken(wrong, from("127.0.0.1:5")), "{wrong}");
+            assert!(!is_accepted(wrong, from("127.0.0.1:5")), "{wrong}");
         }
     }
 
     #[test]
-    fn the_scheme_is_found_whatever_its_case() {
-        assert_eq!(bearer(b"Bearer a:b"), Some(&b"a:b"[..]));
-        assert_eq!(bearer(b"bearer  a:b"), Some(&b"a:b"[..]));
-        assert_eq!(bearer(b"AWS4-HMAC-SHA256 Credential=x"), None);
-        assert_eq!(bearer(b"Bear"), None);
+    fn bearer_scheme_is_case_insensitive() {
+        assert_eq!(parse_bearer(b"Bearer a:b"), Some(&b"a:b"[..]));
+        assert_eq!(parse_bearer(b"bearer  a:b"), Some(&b"a:b"[..]));
+        assert_eq!(parse_bearer(b"AWS4-HMAC-SHA256 Credential=x"), None);
+        assert_eq!(parse_bearer(b"Bear"), None);
     }
 }

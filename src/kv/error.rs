@@ -118,9 +118,9 @@ impl From<AuthError> for KvError {
             | AuthCode::InvalidToken
             | AuthCode::InvalidUri => Kind::InvalidRequest,
         };
-        let facts: String =
+        let details: String =
             error.details.iter().map(|(name, value)| format!("; {name}: {value}")).collect();
-        Self::new(kind, format!("{}{facts}", error.message))
+        Self::new(kind, format!("{}{details}", error.message))
     }
 }
 

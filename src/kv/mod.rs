@@ -16,16 +16,16 @@
 mod admission;
 mod auth;
 mod error;
-mod front;
+mod frontend;
 mod metrics;
 mod openapi;
-mod reply;
 mod request;
+mod response;
 mod route;
 mod scan;
 mod value;
 
-pub use front::{KvConfig, KvFront};
+pub use frontend::{KvConfig, KvFrontend};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/kv.rs"]

@@ -3,11 +3,11 @@
 
 use http::StatusCode;
 
-use super::reply::{self, Reply};
+use super::response::{self, KvResponse};
 
 const DOCUMENT: &str = include_str!("../../docs/openapi-kv.json");
 
 /// Builds the response that contains the OpenAPI document.
-pub(super) fn document() -> Reply {
-    reply::typed(StatusCode::OK, "application/json", DOCUMENT)
+pub(super) fn document() -> KvResponse {
+    response::with_content_type(StatusCode::OK, "application/json", DOCUMENT)
 }

@@ -10,14 +10,14 @@ use crate::replication::Level;
 use crate::types::Key;
 
 use super::error::{Kind, KvError};
-use super::reply::CONTEXT;
+use super::response::CONTEXT;
 use super::route::Operation;
 
 /// The header that makes a write conditional on the key being absent.
 const IF_NONE_MATCH: &str = "if-none-match";
 
 /// Request headers that select unsupported features.
-const NOT_SERVED: [&str; 7] = [
+const UNSUPPORTED_HEADERS: [&str; 7] = [
     "if-match",
     "if-modified-since",
     "if-unmodified-since",
@@ -66,16 +66,17 @@ pub(super) fn check(operation: Operation, head: &RequestParts) -> Result<(), KvE
     // A request for an empty key has the path `BUCKET/`. So does a request for the key `.`, because
     // many HTTP libraries normalize paths. The client must not mistake a listing for the value of
     // that key.
-    let is_of_lists = |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
-    let wants_list = || head.query.pairs.iter().any(|(name, _)| is_of_lists(name));
+    let is_scan_parameter =
+        |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
+    let wants_list = || head.query.pairs.iter().any(|(name, _)| is_scan_parameter(name));
     if operation == Operation::Scan && head.path.ends_with('/') && !wants_list() {
         let message =
             "the key must not be empty; to list keys, omit the slash after the bucket name";
         return Err(KvError::new(Kind::InvalidKey, message));
     }
     let encoded = head.header("content-encoding").is_some_and(|coding| coding != "identity");
-    let unserved = NOT_SERVED.iter().find(|name| head.headers.contains_key(**name));
-    if let Some(name) = unserved.copied().or(encoded.then_some("content-encoding")) {
+    let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| head.headers.contains_key(**name));
+    if let Some(name) = unsupported.copied().or(encoded.then_some("content-encoding")) {
         let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));
     }
@@ -111,16 +112,16 @@ pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level,
     if bucket.settings.kv == KvMode::Strong {
         return strong_level(head);
     }
-    let usual = match bucket.level {
+    let default_level = match bucket.level {
         Level::Strict | Level::Strong => Level::Quorum,
         level => level,
     };
-    let number = |name: &str| copies(head, name, bucket.n);
+    let number = |name: &str| parse_replica_count(head, name, bucket.n);
     let (r, w) = (number("r")?, number("w")?);
     let Some(text) = head.query.get("level") else {
-        let owners = usize::from(bucket.n);
-        let usual = r.map_or(usual, |r| usual.with_reads(r, owners));
-        return Ok(w.map_or(usual, |w| usual.with_writes(w, owners)));
+        let replicas = usize::from(bucket.n);
+        let default_level = r.map_or(default_level, |r| default_level.with_reads(r, replicas));
+        return Ok(w.map_or(default_level, |w| default_level.with_writes(w, replicas)));
     };
     if r.is_some() || w.is_some() {
         let message = "the parameter 'level' cannot be combined with 'r' or 'w'";
@@ -129,7 +130,9 @@ pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level,
     let level: Level =
         text.parse().map_err(|error| KvError::new(Kind::InvalidLevel, format!("{error}")))?;
     match level {
-        Level::Numbers { r, w } if r.max(w) > bucket.n => Err(beyond(r.max(w), bucket.n)),
+        Level::Numbers { r, w } if r.max(w) > bucket.n => {
+            Err(too_many_replicas(r.max(w), bucket.n))
+        }
         Level::Strong => {
             let message = "the level strong is not available because the bucket stores siblings; create a \
                  strong bucket with 'quorate bucket create NAME --kv strong'";
@@ -141,13 +144,13 @@ pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level,
 
 /// Returns `Level::Strong`, the only level that a bucket in strong mode allows.
 fn strong_level(head: &RequestParts) -> Result<Level, KvError> {
-    let asked =
+    let requested =
         ["level", "r", "w"].into_iter().filter_map(|name| Some((name, head.query.get(name)?)));
-    match asked.into_iter().find(|asked| *asked != ("level", "strong")) {
+    match requested.into_iter().find(|requested| *requested != ("level", "strong")) {
         None => Ok(Level::Strong),
-        Some((name, asked)) => {
+        Some((name, requested)) => {
             let message = format!(
-                "{name}={asked} is not allowed: the bucket was created with --kv strong and \
+                "{name}={requested} is not allowed: the bucket was created with --kv strong and \
                  supports only level=strong"
             );
             Err(KvError::new(Kind::InvalidLevel, message))
@@ -155,7 +158,7 @@ fn strong_level(head: &RequestParts) -> Result<Level, KvError> {
     }
 }
 
-fn copies(head: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError> {
+fn parse_replica_count(head: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError> {
     let Some(text) = head.query.get(name) else { return Ok(None) };
     let number = text.parse::<u8>().ok().filter(|number| *number > 0).ok_or_else(|| {
         KvError::new(
@@ -163,12 +166,12 @@ fn copies(head: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError>
             format!("{name} must be a number from 1 to {n}, not '{text}'"),
         )
     })?;
-    if number > n { Err(beyond(number, n)) } else { Ok(Some(number)) }
+    if number > n { Err(too_many_replicas(number, n)) } else { Ok(Some(number)) }
 }
 
-fn beyond(asked: u8, n: u8) -> KvError {
+fn too_many_replicas(requested: u8, n: u8) -> KvError {
     let message = format!(
-        "the request requires {asked} replicas, but the bucket's replication factor is {n}"
+        "the request requires {requested} replicas, but the bucket's replication factor is {n}"
     );
     KvError::new(Kind::InvalidLevel, message)
 }
@@ -184,7 +187,7 @@ pub(super) fn base(
     key: &Key,
 ) -> Result<KvBase, KvError> {
     let context = context(head, bucket, key)?;
-    let Some(nothing) = head.header(IF_NONE_MATCH) else {
+    let Some(if_none_match) = head.header(IF_NONE_MATCH) else {
         return Ok(context.into());
     };
     if bucket.settings.kv != KvMode::Strong {
@@ -192,7 +195,7 @@ pub(super) fn base(
              that was created with --kv strong";
         return Err(KvError::new(Kind::NotImplemented, message));
     }
-    if nothing != "*" || context.is_some() {
+    if if_none_match != "*" || context.is_some() {
         let message = "if-none-match must be '*' and cannot be combined with x-quorate-context";
         return Err(KvError::new(Kind::InvalidRequest, message));
     }
@@ -239,9 +242,9 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_is_a_buckets_in_the_s3_api_is_refused() {
+    fn virtual_host_of_an_s3_bucket_is_rejected() {
         let roots = ["example.org".to_owned(), "s3.example.org".to_owned()];
-        let taken = |host: &str| {
+        let is_accepted = |host: &str| {
             let request = http::Request::get("/kv/v1/b/k").header("host", host).body(()).unwrap();
             let head = RequestParts::parse(request.into_parts().0, |host| {
                 bucket_of_host(host, &roots, |name| name == "photos")
@@ -249,15 +252,19 @@ mod tests {
             check_host(&head.unwrap()).is_ok()
         };
 
-        assert!(!taken("photos.s3.example.org:9004") && !taken("photos.example.org"));
-        assert!(!taken("photos.s3.example.org.") && !taken("photos.localhost:9004"));
-        assert!(taken("quorate.localhost:9004"));
+        assert!(!is_accepted("photos.s3.example.org:9004") && !is_accepted("photos.example.org"));
+        assert!(!is_accepted("photos.s3.example.org.") && !is_accepted("photos.localhost:9004"));
+        assert!(is_accepted("quorate.localhost:9004"));
         // These prefixes are too short to be bucket names.
-        assert!(taken("kv.example.org") && taken("s3.example.org") && taken("127.0.0.1:9004"));
+        assert!(
+            is_accepted("kv.example.org")
+                && is_accepted("s3.example.org")
+                && is_accepted("127.0.0.1:9004")
+        );
     }
 
     #[test]
-    fn a_strict_bucket_is_served_at_quorum_and_others_at_their_own_level() {
+    fn default_level_is_the_bucket_level_with_quorum_for_strict() {
         let plain = head("/kv/v1/b/k", &[]);
 
         assert_eq!(level(&plain, &BucketRecord::example(Level::Strict)).unwrap(), Level::Quorum);
@@ -274,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn strong_keys_are_asked_at_no_other_level_and_others_never_as_strong() {
+    fn strong_level_is_required_in_strong_mode_and_rejected_otherwise() {
         let of =
             |query: &str, bucket: &BucketRecord| level(&head(&format!("/k?{query}"), &[]), bucket);
 
@@ -289,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_demands_that_there_be_nothing_only_where_a_key_has_one_value() {
+    fn if_none_match_requires_strong_mode() {
         let name = key("k").unwrap();
         let of = |value: &'static str, bucket: &BucketRecord| {
             base(&head("/k", &[("if-none-match", value)]), bucket, &name)
@@ -303,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_names_its_level_or_its_numbers() {
+    fn request_specifies_either_a_level_or_r_and_w() {
         let of = |query: &str| {
             level(&head(&format!("/k?{query}"), &[]), &BucketRecord::example(Level::Quorum))
         };
@@ -318,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_served_is_refused_and_not_ignored() {
+    fn unsupported_parameters_and_headers_are_rejected() {
         let of = |operation, uri: &str, headers: &[(&str, &str)]| {
             check(operation, &head(uri, headers)).err().map(|error| error.kind)
         };
@@ -330,15 +337,15 @@ mod tests {
         assert_eq!(of(Operation::Get, "/k?ttl=1", &[]), invalid);
         assert_eq!(of(Operation::Get, "/k?r=1&r=2", &[]), invalid);
         assert_eq!(of(Operation::Get, "/k", &[("x-quorate-context", "c")]), invalid);
-        let unserved = Some(Kind::NotImplemented);
-        assert_eq!(of(Operation::Put, "/k", &[("if-match", "x")]), unserved);
-        assert_eq!(of(Operation::Get, "/k", &[("range", "bytes=0-1")]), unserved);
-        assert_eq!(of(Operation::Delete, "/k", &[("if-none-match", "*")]), unserved);
-        assert_eq!(of(Operation::Put, "/k", &[("content-encoding", "gzip")]), unserved);
+        let unsupported = Some(Kind::NotImplemented);
+        assert_eq!(of(Operation::Put, "/k", &[("if-match", "x")]), unsupported);
+        assert_eq!(of(Operation::Get, "/k", &[("range", "bytes=0-1")]), unsupported);
+        assert_eq!(of(Operation::Delete, "/k", &[("if-none-match", "*")]), unsupported);
+        assert_eq!(of(Operation::Put, "/k", &[("content-encoding", "gzip")]), unsupported);
     }
 
     #[test]
-    fn an_empty_key_is_not_answered_with_a_list() {
+    fn empty_key_is_not_treated_as_a_scan() {
         let of = |uri: &str| check(Operation::Scan, &head(uri, &[])).err().map(|error| error.kind);
 
         assert_eq!(of("/kv/v1/b/"), Some(Kind::InvalidKey));
@@ -348,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_of_another_key_or_bucket_is_refused() {
+    fn context_of_another_key_or_malformed_context_is_rejected() {
         let (here, name) = (BucketRecord::example(Level::Quorum), key("k").unwrap());
         let given = CausalContext { time: HybridTime(7), ..CausalContext::default() };
         let text = given.encode(&kv_context_scope(&here, &name)).unwrap();
@@ -357,12 +364,12 @@ mod tests {
         assert_eq!(base(&with(&text), &here, &name).unwrap(), KvBase::Seen(given));
         assert_eq!(base(&head("/k", &[]), &here, &name).unwrap(), KvBase::Anything);
         let other = key("other").unwrap();
-        for refused in [
+        for result in [
             base(&with(&text), &here, &other),
             base(&with("nonsense"), &here, &name),
             base(&with(""), &here, &name),
         ] {
-            assert_eq!(refused.unwrap_err().kind, Kind::InvalidContext);
+            assert_eq!(result.unwrap_err().kind, Kind::InvalidContext);
         }
     }
 }

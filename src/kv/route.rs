@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_api_does_not_have_is_refused_by_kind() {
+    fn unknown_paths_and_methods_are_rejected() {
         for (method, path, kind) in [
             (Method::GET, "/", Kind::NoSuchPath),
             (Method::GET, "/kv/v1", Kind::NoSuchPath),

@@ -15,7 +15,7 @@ use crate::replication::Level;
 use crate::types::{KEY_BYTES_MAX, Key};
 
 use super::error::{Kind, KvError};
-use super::reply::{self, Reply, stamp_text};
+use super::response::{self, KvResponse, format_timestamp};
 use super::value::SiblingDocument;
 
 /// The default number of entries in a page.
@@ -31,7 +31,7 @@ const TOKEN_FORMAT: u8 = 1;
 
 /// The parsed query parameters of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct ScanQuery {
     prefix: Bytes,
     pub(super) delimiter: Option<Bytes>,
     from: Bytes,
@@ -42,18 +42,18 @@ pub(super) struct Asked {
 /// Whether a page includes the values of its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Values {
-    Wanted,
-    LeftOut,
+    Included,
+    Omitted,
 }
 
-impl Asked {
+impl ScanQuery {
     pub(super) fn parse(head: &RequestParts) -> Result<Self, KvError> {
-        let given = |name: &str| head.query.get(name).filter(|text| !text.is_empty());
+        let parameter = |name: &str| head.query.get(name).filter(|text| !text.is_empty());
         let text = |name: &str| {
-            given(name).map(|text| Bytes::copy_from_slice(text.as_bytes())).unwrap_or_default()
+            parameter(name).map(|text| Bytes::copy_from_slice(text.as_bytes())).unwrap_or_default()
         };
         let invalid = |message: String| KvError::new(Kind::InvalidRequest, message);
-        let limit = match given("limit") {
+        let limit = match parameter("limit") {
             None => LIMIT_DEFAULT,
             Some(limit) => {
                 limit.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)).ok_or_else(
@@ -61,24 +61,24 @@ impl Asked {
                 )?
             }
         };
-        let values = match given("values") {
-            None | Some("false") => Values::LeftOut,
-            Some("true") => Values::Wanted,
+        let values = match parameter("values") {
+            None | Some("false") => Values::Omitted,
+            Some("true") => Values::Included,
             Some(other) => {
                 return Err(invalid(format!("values must be true or false, not '{other}'")));
             }
         };
         let prefix = text("prefix");
-        let delimiter = given("delimiter").map(|text| Bytes::copy_from_slice(text.as_bytes()));
-        let starts = ["from", "after", "token"].iter().filter(|name| given(name).is_some());
+        let delimiter = parameter("delimiter").map(|text| Bytes::copy_from_slice(text.as_bytes()));
+        let starts = ["from", "after", "token"].iter().filter(|name| parameter(name).is_some());
         if starts.count() > 1 {
             return Err(invalid(
                 "only one of the parameters from, after and token can be specified".into(),
             ));
         }
-        let from = match (given("after"), given("token")) {
+        let from = match (parameter("after"), parameter("token")) {
             (Some(after), _) => after_key(after, &prefix, delimiter.as_deref())?,
-            (None, Some(token)) => read_token(token)?,
+            (None, Some(token)) => decode_token(token)?,
             (None, None) => text("from"),
         };
         Ok(Self { prefix, delimiter, from, limit, values })
@@ -108,7 +108,7 @@ pub(super) fn token(next: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode([&[TOKEN_FORMAT], next].concat())
 }
 
-pub(super) fn read_token(text: &str) -> Result<Bytes, KvError> {
+pub(super) fn decode_token(text: &str) -> Result<Bytes, KvError> {
     let bytes = URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
     match bytes.split_first() {
         Some((&TOKEN_FORMAT, next)) if next.len() <= KEY_BYTES_MAX + 1 => {
@@ -174,19 +174,19 @@ pub(super) async fn scan(
     (catalog, bucket): (&Catalog, &BucketRecord),
     head: &RequestParts,
     level: Level,
-) -> Result<Reply, KvError> {
-    let asked = Asked::parse(head)?;
+) -> Result<KvResponse, KvError> {
+    let parse_query = ScanQuery::parse(head)?;
     let scan = KvScan {
-        prefix: asked.prefix,
-        delimiter: asked.delimiter,
-        from: asked.from,
-        max: asked.limit,
+        prefix: parse_query.prefix,
+        delimiter: parse_query.delimiter,
+        from: parse_query.from,
+        max: parse_query.limit,
     };
     let page = catalog.kv().scan(bucket, level, &scan).await?;
     let mut served = page.served;
-    let (entries, next) = match asked.values {
-        Values::LeftOut => (page.entries.iter().map(line).collect(), page.next),
-        Values::Wanted => {
+    let (entries, next) = match parse_query.values {
+        Values::Omitted => (page.entries.iter().map(entry_document).collect(), page.next),
+        Values::Included => {
             let (entries, next, degraded) = with_values((catalog, bucket), level, page).await?;
             served.degraded |= degraded;
             (entries, next)
@@ -194,32 +194,32 @@ pub(super) async fn scan(
     };
     let next = next.map(|next| token(&next));
     let document = PageDocument { bucket: bucket.name.as_str(), entries, next };
-    let mut reply = reply::json(StatusCode::OK, &document);
-    reply::served(&mut reply, served);
+    let mut reply = response::json(StatusCode::OK, &document);
+    response::served(&mut reply, served);
     Ok(reply)
 }
 
-fn line(entry: &KvEntry) -> EntryDocument {
+fn entry_document(entry: &KvEntry) -> EntryDocument {
     match entry {
-        KvEntry::Prefix(prefix) => prefix_line(prefix),
+        KvEntry::Prefix(prefix) => prefix_entry(prefix),
         KvEntry::Key { key, siblings, bytes, stamp } => EntryDocument::Key(KeyDocument {
             key: key.as_str().to_owned(),
             siblings: *siblings,
             bytes: *bytes,
-            stamp: stamp_text(*stamp),
+            stamp: format_timestamp(*stamp),
             context: None,
             values: None,
         }),
     }
 }
 
-fn prefix_line(prefix: &Bytes) -> EntryDocument {
+fn prefix_entry(prefix: &Bytes) -> EntryDocument {
     // The delimiter is valid UTF-8 and splits keys at character boundaries, so the conversion is
     // lossless.
     EntryDocument::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() }
 }
 
-type Lines = (Vec<EntryDocument>, Option<Bytes>, bool);
+type PageWithValues = (Vec<EntryDocument>, Option<Bytes>, bool);
 
 /// Reads the values of a page's keys at the scan's consistency level, `READS_MAX` keys at a time.
 /// Ends the page early at `PAGE_BYTES_MAX`.
@@ -227,7 +227,7 @@ async fn with_values(
     (catalog, bucket): (&Catalog, &BucketRecord),
     level: Level,
     page: KvPage,
-) -> Result<Lines, KvError> {
+) -> Result<PageWithValues, KvError> {
     let KvPage { entries, next, .. } = page;
     let mut reads = stream::iter(entries)
         .map(|entry| async move {
@@ -244,28 +244,28 @@ async fn with_values(
             Ok::<_, KvError>((entry, read))
         })
         .buffered(READS_MAX);
-    let (mut lines, mut bytes, mut degraded) = (Vec::new(), 0, false);
+    let (mut documents, mut bytes, mut degraded) = (Vec::new(), 0, false);
     while let Some(read) = reads.next().await {
         match read? {
-            (KvEntry::Prefix(prefix), _) => lines.push(prefix_line(&prefix)),
+            (KvEntry::Prefix(prefix), _) => documents.push(prefix_entry(&prefix)),
             (KvEntry::Key { key, .. }, Some(read)) => {
                 let size: usize = read.values.iter().map(|value| value.value.len()).sum();
-                if bytes + size > PAGE_BYTES_MAX && !lines.is_empty() {
-                    return Ok((lines, Some(key.to_bytes()), degraded));
+                if bytes + size > PAGE_BYTES_MAX && !documents.is_empty() {
+                    return Ok((documents, Some(key.to_bytes()), degraded));
                 }
                 bytes += size;
                 degraded |= read.served.degraded;
-                lines.extend(full_line(bucket, &key, &read));
+                documents.extend(entry_with_values(bucket, &key, &read));
             }
             (KvEntry::Key { .. }, None) => {}
         }
     }
-    Ok((lines, next, degraded))
+    Ok((documents, next, degraded))
 }
 
 /// Builds the entry for a key and its values. Returns `None` if the key was deleted after it was
 /// listed.
-fn full_line(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDocument> {
+fn entry_with_values(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDocument> {
     let newest = read.values.iter().map(|value| value.stamp).max()?;
     let context = read.context.as_ref();
     let scope = kv_context_scope(bucket, key);
@@ -273,7 +273,7 @@ fn full_line(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDoc
         key: key.as_str().to_owned(),
         siblings: read.values.len(),
         bytes: read.values.iter().map(|value| value.value.len() as u64).sum(),
-        stamp: stamp_text(newest),
+        stamp: format_timestamp(newest),
         context: context.and_then(|context| context.encode(&scope).ok()),
         values: Some(read.values.iter().map(SiblingDocument::of).collect()),
     }))
@@ -281,44 +281,44 @@ fn full_line(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDoc
 
 #[cfg(test)]
 mod tests {
-    use super::{Asked, Values, read_token, token};
+    use super::{ScanQuery, Values, decode_token, token};
     use crate::auth::RequestParts;
     use proptest::prelude::*;
 
-    fn asked(query: &str) -> Option<Asked> {
+    fn parse_query(query: &str) -> Option<ScanQuery> {
         let request = http::Request::get(format!("/kv/v1/b?{query}")).body(()).unwrap();
-        Asked::parse(&RequestParts::parse(request.into_parts().0, |_| None).unwrap()).ok()
+        ScanQuery::parse(&RequestParts::parse(request.into_parts().0, |_| None).unwrap()).ok()
     }
 
     #[test]
-    fn a_page_starts_at_a_key_after_one_or_where_the_last_one_ended() {
-        assert_eq!(asked("from=b").unwrap().from, "b");
-        assert_eq!(asked("after=b").unwrap().from, "b\0");
-        assert_eq!(asked("after=a/&delimiter=/").unwrap().from, "a0");
-        assert_eq!(asked("after=a/b&delimiter=/").unwrap().from, "a/b\0");
-        assert_eq!(asked(&format!("token={}", token(b"k\0"))).unwrap().from, "k\0");
-        assert_eq!(asked("").unwrap().values, Values::LeftOut);
-        assert_eq!(asked("values=true&limit=7").unwrap().limit, 7);
+    fn from_after_and_token_set_the_start_of_a_page() {
+        assert_eq!(parse_query("from=b").unwrap().from, "b");
+        assert_eq!(parse_query("after=b").unwrap().from, "b\0");
+        assert_eq!(parse_query("after=a/&delimiter=/").unwrap().from, "a0");
+        assert_eq!(parse_query("after=a/b&delimiter=/").unwrap().from, "a/b\0");
+        assert_eq!(parse_query(&format!("token={}", token(b"k\0"))).unwrap().from, "k\0");
+        assert_eq!(parse_query("").unwrap().values, Values::Omitted);
+        assert_eq!(parse_query("values=true&limit=7").unwrap().limit, 7);
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_parameters_are_rejected() {
         for query in
             ["limit=0", "limit=1001", "limit=x", "values=yes", "token=%21", "from=a&after=b"]
         {
-            assert_eq!(asked(query), None, "{query}");
+            assert_eq!(parse_query(query), None, "{query}");
         }
     }
 
     proptest! {
         #[test]
-        fn tokens_survive_the_way_to_the_client(next in prop::collection::vec(any::<u8>(), 0..1025)) {
-            prop_assert_eq!(read_token(&token(&next)).unwrap(), next);
+        fn tokens_round_trip(next in prop::collection::vec(any::<u8>(), 0..1025)) {
+            prop_assert_eq!(decode_token(&token(&next)).unwrap(), next);
         }
 
         #[test]
-        fn foreign_tokens_are_refused_without_a_panic(text: String) {
-            drop(read_token(&text));
+        fn arbitrary_tokens_do_not_panic(text: String) {
+            drop(decode_token(&text));
         }
     }
 }

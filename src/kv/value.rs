@@ -14,7 +14,7 @@ use crate::replication::Level;
 use crate::types::Key;
 
 use super::error::{Kind, KvError};
-use super::reply::{self, CONTEXT, Reply, SIBLINGS};
+use super::response::{self, CONTEXT, KvResponse, SIBLINGS};
 
 /// The key that a request addresses, with its bucket and consistency level.
 pub(super) struct Target<'a> {
@@ -38,7 +38,7 @@ impl Target<'_> {
 
 /// The response format for the values of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum ResponseFormat {
     /// Raw bytes for one value, and JSON for several values.
     Plain,
     /// JSON for any number of values.
@@ -47,7 +47,7 @@ enum Form {
     Multipart,
 }
 
-fn form(headers: &HeaderMap) -> Form {
+fn negotiate_format(headers: &HeaderMap) -> ResponseFormat {
     let accepted = headers.get_all(header::ACCEPT);
     let accepts = |kind: &str| {
         let mut values = accepted.iter().filter_map(|value| value.to_str().ok());
@@ -58,11 +58,11 @@ fn form(headers: &HeaderMap) -> Form {
         })
     };
     if accepts("multipart/mixed") {
-        Form::Multipart
+        ResponseFormat::Multipart
     } else if accepts("application/json") {
-        Form::Json
+        ResponseFormat::Json
     } else {
-        Form::Plain
+        ResponseFormat::Plain
     }
 }
 
@@ -98,11 +98,11 @@ pub(super) struct SiblingDocument {
 impl SiblingDocument {
     pub(super) fn of(value: &KvValueRead) -> Self {
         Self {
-            value: reply::base64(&value.value),
+            value: response::base64(&value.value),
             bytes: value.value.len(),
             crc32c: format!("{:08x}", value.crc.0),
-            dot: reply::dot_text(value.dot),
-            stamp: reply::stamp_text(value.stamp),
+            dot: response::format_dot(value.dot),
+            stamp: response::format_timestamp(value.stamp),
         }
     }
 }
@@ -112,7 +112,7 @@ impl SiblingDocument {
 /// # Errors
 /// Returns a 404 error if the key has no values; the error carries the context of any tombstones.
 /// Returns a 500 error with the context and the readable values if a value cannot be decrypted.
-pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Reply, KvError> {
+pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<KvResponse, KvError> {
     let PartialRead { read, undecryptable } =
         target.catalog.kv().get_partial(target.bucket, &target.key, target.level).await?;
     let context = target.text(read.context.as_ref());
@@ -124,36 +124,36 @@ pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Repl
         let absent = KvError::new(Kind::NoSuchKey, "the key does not exist");
         return Err(KvError { context, ..absent });
     }
-    let mut reply = match (read.values.as_slice(), form(headers)) {
-        ([one], Form::Plain | Form::Multipart) => raw(one),
-        ([_], Form::Json) => document(StatusCode::OK, &read, context.as_deref()),
-        (_, Form::Multipart) => multipart(&read),
+    let mut reply = match (read.values.as_slice(), negotiate_format(headers)) {
+        ([one], ResponseFormat::Plain | ResponseFormat::Multipart) => raw_response(one),
+        ([_], ResponseFormat::Json) => document(StatusCode::OK, &read, context.as_deref()),
+        (_, ResponseFormat::Multipart) => multipart(&read),
         _ => document(StatusCode::MULTIPLE_CHOICES, &read, context.as_deref()),
     };
     let siblings = read.values.len() + read.deletions;
     with_context(&mut reply, siblings, context.as_deref());
-    reply::served(&mut reply, read.served);
-    reply::set(&mut reply, "vary", "accept");
+    response::served(&mut reply, read.served);
+    response::set_header(&mut reply, "vary", "accept");
     Ok(reply)
 }
 
-fn raw(value: &KvValueRead) -> Reply {
+fn raw_response(value: &KvValueRead) -> KvResponse {
     let kind = "application/octet-stream";
-    let mut reply = reply::typed(StatusCode::OK, kind, value.value.clone());
-    reply::set(&mut reply, "x-quorate-stamp", &reply::stamp_text(value.stamp));
-    reply::set(&mut reply, "x-quorate-crc32c", &format!("{:08x}", value.crc.0));
+    let mut reply = response::with_content_type(StatusCode::OK, kind, value.value.clone());
+    response::set_header(&mut reply, "x-quorate-stamp", &response::format_timestamp(value.stamp));
+    response::set_header(&mut reply, "x-quorate-crc32c", &format!("{:08x}", value.crc.0));
     reply
 }
 
-fn document(status: StatusCode, read: &KvRead, context: Option<&str>) -> Reply {
+fn document(status: StatusCode, read: &KvRead, context: Option<&str>) -> KvResponse {
     let siblings = read.values.iter().map(SiblingDocument::of).collect();
     let document = ValuesDocument { context, siblings, deletions: read.deletions };
-    reply::json(status, &document)
+    response::json(status, &document)
 }
 
 /// Builds a `multipart/mixed` response with one part per value. The boundary is the SHA-256 hash of
 /// all values, so a client cannot construct a value that contains it.
-fn multipart(read: &KvRead) -> Reply {
+fn multipart(read: &KvRead) -> KvResponse {
     let mut digest = Context::new(&SHA256);
     for value in &read.values {
         digest.update(&value.value);
@@ -165,8 +165,8 @@ fn multipart(read: &KvRead) -> Reply {
             "--{boundary}\r\ncontent-type: application/octet-stream\r\ncontent-length: {}\r\n\
              x-quorate-dot: {}\r\nx-quorate-stamp: {}\r\nx-quorate-crc32c: {:08x}\r\n\r\n",
             value.value.len(),
-            reply::dot_text(value.dot),
-            reply::stamp_text(value.stamp),
+            response::format_dot(value.dot),
+            response::format_timestamp(value.stamp),
             value.crc.0
         );
         body.extend_from_slice(head.as_bytes());
@@ -174,15 +174,20 @@ fn multipart(read: &KvRead) -> Reply {
         body.extend_from_slice(b"\r\n");
     }
     body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
-    let mut reply = reply::typed(StatusCode::MULTIPLE_CHOICES, "multipart/mixed", body);
-    reply::set(&mut reply, "content-type", &format!("multipart/mixed; boundary={boundary}"));
+    let mut reply =
+        response::with_content_type(StatusCode::MULTIPLE_CHOICES, "multipart/mixed", body);
+    response::set_header(
+        &mut reply,
+        "content-type",
+        &format!("multipart/mixed; boundary={boundary}"),
+    );
     reply
 }
 
-fn with_context(reply: &mut Reply, siblings: usize, context: Option<&str>) {
-    reply::set(reply, SIBLINGS, &siblings.to_string());
+fn with_context(reply: &mut KvResponse, siblings: usize, context: Option<&str>) {
+    response::set_header(reply, SIBLINGS, &siblings.to_string());
     if let Some(context) = context {
-        reply::set(reply, CONTEXT, context);
+        response::set_header(reply, CONTEXT, context);
     }
 }
 
@@ -191,33 +196,37 @@ fn with_context(reply: &mut Reply, siblings: usize, context: Option<&str>) {
 /// # Errors
 /// Returns a 409 error if the key would have too many siblings. In a bucket in strong mode, returns
 /// a 412 error if the current value does not match `base`.
-pub(super) async fn put(target: &Target<'_>, base: KvBase, value: Bytes) -> Result<Reply, KvError> {
-    let asked = (target.level, base);
-    let written = target.catalog.kv().put(target.bucket, &target.key, asked, value).await?;
-    Ok(done(target, &written))
+pub(super) async fn put(
+    target: &Target<'_>,
+    base: KvBase,
+    value: Bytes,
+) -> Result<KvResponse, KvError> {
+    let options = (target.level, base);
+    let written = target.catalog.kv().put(target.bucket, &target.key, options, value).await?;
+    Ok(write_response(target, &written))
 }
 
 /// Deletes a key.
 ///
 /// # Errors
 /// Returns the same errors as [`put`].
-pub(super) async fn delete(target: &Target<'_>, base: KvBase) -> Result<Reply, KvError> {
-    let asked = (target.level, base);
-    let written = target.catalog.kv().delete(target.bucket, &target.key, asked).await?;
-    Ok(done(target, &written))
+pub(super) async fn delete(target: &Target<'_>, base: KvBase) -> Result<KvResponse, KvError> {
+    let options = (target.level, base);
+    let written = target.catalog.kv().delete(target.bucket, &target.key, options).await?;
+    Ok(write_response(target, &written))
 }
 
-fn done(target: &Target<'_>, written: &KvWriteReceipt) -> Reply {
-    let mut reply = reply::empty(StatusCode::NO_CONTENT);
+fn write_response(target: &Target<'_>, written: &KvWriteReceipt) -> KvResponse {
+    let mut reply = response::empty(StatusCode::NO_CONTENT);
     let context = target.text(written.context.as_ref());
     with_context(&mut reply, written.siblings, context.as_deref());
-    reply::served(&mut reply, written.served);
+    response::served(&mut reply, written.served);
     reply
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Form, Reply, form, multipart};
+    use super::{KvResponse, ResponseFormat, multipart, negotiate_format};
     use crate::catalog::{KvRead, KvValueRead};
     use crate::causality::{Actor, Dot, HybridTime, Stamp};
     use crate::codec::Crc32c;
@@ -226,16 +235,19 @@ mod tests {
     use bytes::Bytes;
     use http::{HeaderMap, HeaderValue};
 
-    fn accepting(value: &'static str) -> Form {
-        form(&HeaderMap::from_iter([(http::header::ACCEPT, HeaderValue::from_static(value))]))
+    fn accepting(value: &'static str) -> ResponseFormat {
+        negotiate_format(&HeaderMap::from_iter([(
+            http::header::ACCEPT,
+            HeaderValue::from_static(value),
+        )]))
     }
 
     #[test]
-    fn a_client_says_in_which_form_it_wants_siblings() {
-        assert_eq!(form(&HeaderMap::new()), Form::Plain);
-        assert_eq!(accepting("*/*"), Form::Plain);
-        assert_eq!(accepting("Application/JSON;q=1"), Form::Json);
-        assert_eq!(accepting("multipart/mixed, application/json"), Form::Multipart);
+    fn accept_header_selects_the_response_format() {
+        assert_eq!(negotiate_format(&HeaderMap::new()), ResponseFormat::Plain);
+        assert_eq!(accepting("*/*"), ResponseFormat::Plain);
+        assert_eq!(accepting("Application/JSON;q=1"), ResponseFormat::Json);
+        assert_eq!(accepting("multipart/mixed, application/json"), ResponseFormat::Multipart);
     }
 
     fn siblings(texts: [&'static str; 2]) -> KvRead {
@@ -254,13 +266,13 @@ mod tests {
         }
     }
 
-    fn boundary(reply: &Reply) -> String {
+    fn boundary(reply: &KvResponse) -> String {
         let kind = reply.headers()["content-type"].to_str().unwrap();
         kind.split_once("boundary=").unwrap().1.to_owned()
     }
 
     #[test]
-    fn no_writer_can_foresee_the_boundary_between_its_value_and_others() {
+    fn multipart_boundary_depends_on_all_values() {
         let one = boundary(&multipart(&siblings(["mine", "yours"])));
         let other = boundary(&multipart(&siblings(["mine", "theirs"])));
 
@@ -269,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_boundary_occurs_in_no_value() {
+    async fn multipart_boundary_does_not_occur_in_values() {
         let reply = multipart(&siblings(["--quorate--", "--quorate-1"]));
 
         let boundary = boundary(&reply);

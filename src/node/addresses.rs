@@ -24,13 +24,13 @@ use rustix::system::uname;
 use super::config::{Config, HostPort};
 
 /// Returns the address to advertise and the addresses of the configured peers that could be
-/// resolved. `before` is the address that the node advertised in its previous run.
+/// resolved. `previous` is the address that the node advertised in its previous run.
 ///
 /// # Errors
 /// Returns an error if peers could not reach this node at the configured address.
-pub(super) async fn addresses(
+pub(super) async fn resolve_addresses(
     config: &Config,
-    before: Option<SocketAddr>,
+    previous: Option<SocketAddr>,
 ) -> anyhow::Result<(SocketAddr, Vec<SocketAddr>)> {
     let listen = config.peer.listen;
     let mut peers = Vec::new();
@@ -42,44 +42,46 @@ pub(super) async fn addresses(
             Err(error) => tracing::warn!(%peer, %error, "failed to resolve a configured peer"),
         }
     }
-    let own = match &config.peer.advertise {
-        Some(host) => match (resolve(host, listen).await, before) {
-            (Err(error), Some(before))
-                if error.is::<std::io::Error>() && before.port() == host.port =>
+    let local = match &config.peer.advertise {
+        Some(host) => match (resolve(host, listen).await, previous) {
+            (Err(error), Some(previous))
+                if error.is::<std::io::Error>() && previous.port() == host.port =>
             {
-                tracing::warn!(%host, %before, %error, "failed to resolve peer.advertise; reused the previous address");
-                before
+                tracing::warn!(%host, %previous, %error, "failed to resolve peer.advertise; reused the previous address");
+                previous
             }
             (found, _) => found?,
         },
         None if !listen.ip().is_unspecified() => listen,
-        None => SocketAddr::new(own_address(config, &peers).await?, listen.port()),
+        None => SocketAddr::new(detect_local_address(config, &peers).await?, listen.port()),
     };
     ensure!(
-        !is_hidden(own, &peers),
+        !is_unreachable_loopback(local, &peers),
         "this node would advertise the loopback address {}, which peers on other machines cannot \
          reach: set peer.advertise to a reachable IP address, or correct /etc/hosts if it maps \
          this machine's name to 127.0.1.1",
-        own.ip()
+        local.ip()
     );
-    Ok((own, peers))
+    Ok((local, peers))
 }
 
 /// Detects the IP address to advertise when none is configured.
-async fn own_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<IpAddr> {
-    let ways: Vec<IpAddr> = peers.iter().filter_map(|peer| way_to(*peer).ok()).collect();
-    if let Some(own) = ways.iter().find(|own| !own.to_canonical().is_loopback()) {
-        return Ok(*own);
+async fn detect_local_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<IpAddr> {
+    let sources: Vec<IpAddr> =
+        peers.iter().filter_map(|peer| source_address_for(*peer).ok()).collect();
+    if let Some(local) = sources.iter().find(|local| !local.to_canonical().is_loopback()) {
+        return Ok(*local);
     }
-    let all_are_here = !ways.is_empty() && ways.len() == config.cluster.peers.len();
-    if all_are_here || (config.cluster.expect == 1 && config.cluster.peers.is_empty()) {
-        return Ok(ways.first().copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
+    let all_peers_are_local = !sources.is_empty() && sources.len() == config.cluster.peers.len();
+    if all_peers_are_local || (config.cluster.expect == 1 && config.cluster.peers.is_empty()) {
+        return Ok(sources.first().copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
     }
     let machine = uname().nodename().to_string_lossy().into_owned();
     let listen = config.peer.listen;
     let found = tokio::net::lookup_host((machine.as_str(), listen.port())).await;
-    let found = found.into_iter().flatten().filter(|own| !own.ip().to_canonical().is_loopback());
-    preferred(found, listen).map(|own| own.ip()).with_context(|| {
+    let found =
+        found.into_iter().flatten().filter(|local| !local.ip().to_canonical().is_loopback());
+    preferred_address(found, listen).map(|local| local.ip()).with_context(|| {
         format!(
             "cannot detect this node's address: no peer can be resolved, and '{machine}' does \
              not resolve to a usable address; set peer.advertise \
@@ -90,7 +92,7 @@ async fn own_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<Ip
 }
 
 /// Returns the source address that this machine would use to reach `peer`. No packet is sent.
-fn way_to(peer: SocketAddr) -> std::io::Result<IpAddr> {
+fn source_address_for(peer: SocketAddr) -> std::io::Result<IpAddr> {
     let any: IpAddr = match peer {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -104,56 +106,59 @@ async fn resolve(host: &HostPort, listen: SocketAddr) -> anyhow::Result<SocketAd
     let found = tokio::net::lookup_host(host.to_string())
         .await
         .with_context(|| format!("cannot resolve '{host}'"))?;
-    preferred(found, listen).with_context(|| {
+    preferred_address(found, listen).with_context(|| {
         format!("'{host}' has no address that is reachable from the peer port at {listen}")
     })
 }
 
 /// Picks one of a name's addresses. Routable addresses are preferred, and then IPv4 is preferred
 /// over IPv6.
-pub(super) fn preferred(
+pub(super) fn preferred_address(
     found: impl Iterator<Item = SocketAddr>,
     listen: SocketAddr,
 ) -> Option<SocketAddr> {
-    let usable = found.filter(|address| reaches(listen.ip(), address.ip()));
-    usable.min_by_key(|address| (way_to(*address).is_err(), address.is_ipv6()))
+    let usable = found.filter(|address| supports_family(listen.ip(), address.ip()));
+    usable.min_by_key(|address| (source_address_for(*address).is_err(), address.is_ipv6()))
 }
 
 /// Returns whether a socket bound to `from` supports the address family of `to`.
-fn reaches(from: IpAddr, to: IpAddr) -> bool {
+fn supports_family(from: IpAddr, to: IpAddr) -> bool {
     match from {
         IpAddr::V4(_) => to.is_ipv4(),
         // A socket bound to the IPv6 wildcard address also supports IPv4.
-        IpAddr::V6(own) => own.is_unspecified() || to.is_ipv6(),
+        IpAddr::V6(local) => local.is_unspecified() || to.is_ipv6(),
     }
 }
 
-/// Returns whether `own` is a loopback address while some of `peers` are on other machines.
-fn is_hidden(own: SocketAddr, peers: &[SocketAddr]) -> bool {
+/// Returns whether `local` is a loopback address while some of `peers` are on other machines.
+fn is_unreachable_loopback(local: SocketAddr, peers: &[SocketAddr]) -> bool {
     let is_local = |address: &SocketAddr| address.ip().to_canonical().is_loopback();
-    is_local(&own) && !peers.iter().all(is_local)
+    is_local(&local) && !peers.iter().all(is_local)
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::{IpAddr, SocketAddr};
 
-    use super::{addresses, is_hidden, reaches, resolve};
+    use super::{is_unreachable_loopback, resolve, resolve_addresses, supports_family};
     use crate::node::config::Config;
 
     #[test]
-    fn an_address_is_taken_only_if_the_peer_port_speaks_its_family() {
-        let reaches = |from: &str, to: &str| {
-            reaches(from.parse::<IpAddr>().unwrap(), to.parse::<IpAddr>().unwrap())
+    fn address_is_usable_only_if_the_peer_port_supports_its_family() {
+        let supports_family = |from: &str, to: &str| {
+            supports_family(from.parse::<IpAddr>().unwrap(), to.parse::<IpAddr>().unwrap())
         };
 
-        assert!(reaches("0.0.0.0", "127.0.0.1") && !reaches("0.0.0.0", "::1"));
-        assert!(reaches("::", "127.0.0.1") && reaches("::", "::1"));
-        assert!(reaches("2001:db8::1", "2001:db8::2") && !reaches("2001:db8::1", "192.0.2.1"));
+        assert!(supports_family("0.0.0.0", "127.0.0.1") && !supports_family("0.0.0.0", "::1"));
+        assert!(supports_family("::", "127.0.0.1") && supports_family("::", "::1"));
+        assert!(
+            supports_family("2001:db8::1", "2001:db8::2")
+                && !supports_family("2001:db8::1", "192.0.2.1")
+        );
     }
 
     #[tokio::test]
-    async fn a_name_without_such_an_address_is_an_error_that_says_so() {
+    async fn name_without_a_usable_address_is_an_error() {
         let host = "[::1]:9002".parse().unwrap();
 
         let error = resolve(&host, "0.0.0.0:9002".parse().unwrap()).await.unwrap_err();
@@ -164,24 +169,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_nobody_placed_is_where_it_reaches_its_peers_from() {
+    async fn default_address_is_the_source_of_the_route_to_peers() {
         let mut config = Config::default();
         config.cluster.peers = vec!["127.0.0.1:9012".parse().unwrap()];
 
-        let (among_neighbours, _) = addresses(&config, None).await.unwrap();
+        let (among_neighbours, _) = resolve_addresses(&config, None).await.unwrap();
         config.cluster.peers.clear();
         config.cluster.expect = 1;
-        let (alone, _) = addresses(&config, None).await.unwrap();
+        let (alone, _) = resolve_addresses(&config, None).await.unwrap();
 
         assert_eq!(among_neighbours.to_string(), "127.0.0.1:9002");
         assert_eq!(alone.to_string(), "127.0.0.1:9002");
     }
 
     #[test]
-    fn a_node_that_only_its_own_machine_reaches_has_peers_there_alone() {
-        let hidden = |own: &str, peers: &[&str]| {
+    fn loopback_address_is_allowed_only_with_local_peers() {
+        let hidden = |local: &str, peers: &[&str]| {
             let peers: Vec<SocketAddr> = peers.iter().map(|peer| peer.parse().unwrap()).collect();
-            is_hidden(own.parse().unwrap(), &peers)
+            is_unreachable_loopback(local.parse().unwrap(), &peers)
         };
 
         assert!(hidden("127.0.1.1:9002", &["127.0.1.1:9002", "192.0.2.2:9002"]));

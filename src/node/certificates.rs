@@ -15,7 +15,7 @@ use crate::http::{Tls, TlsError};
 use super::config::Config;
 
 /// Interval between automatic reloads of the certificate files.
-const LOOK_EVERY: Duration = Duration::from_secs(3_600);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Loads or generates the configured certificate. Returns `None` if no listener uses HTTPS.
 ///
@@ -33,28 +33,28 @@ fn read(config: &Config) -> Result<Tls, TlsError> {
 }
 
 /// Reloads the certificate files for new connections, and returns whether the certificate changed.
-fn renew(config: &Config, shown: &Tls) -> Result<bool, TlsError> {
-    Ok(shown.replace_with(&read(config)?))
+fn reload(config: &Config, current: &Tls) -> Result<bool, TlsError> {
+    Ok(current.replace_with(&read(config)?))
 }
 
-/// Reloads the certificate on every SIGHUP and once per [`LOOK_EVERY`], until the node stops.
-pub(super) async fn follow(
+/// Reloads the certificate on every SIGHUP and once per [`RELOAD_INTERVAL`], until the node stops.
+pub(super) async fn watch_for_renewal(
     config: Config,
-    shown: Option<Tls>,
-    mut told: Signal,
+    current: Option<Tls>,
+    mut hangups: Signal,
     (clock, tasks): (Arc<dyn Clock>, Arc<dyn Tasks>),
 ) {
     let config = Arc::new(config);
     loop {
-        let is_told = tokio::select! {
-            _ = told.recv() => true,
-            () = clock.sleep(LOOK_EVERY) => false,
+        let is_requested = tokio::select! {
+            _ = hangups.recv() => true,
+            () = clock.sleep(RELOAD_INTERVAL) => false,
         };
-        let Some(shown) = shown.clone() else { continue };
+        let Some(current) = current.clone() else { continue };
         let config = Arc::clone(&config);
-        match blocking(&tasks, move || renew(&config, &shown)).await {
+        match blocking(&tasks, move || reload(&config, &current)).await {
             Some(Ok(true)) => tracing::info!("loaded a new TLS certificate for new connections"),
-            Some(Ok(false)) if is_told => {
+            Some(Ok(false)) if is_requested => {
                 tracing::info!("reloaded the TLS certificate; it has not changed")
             }
             Some(Ok(false)) => {}
@@ -68,26 +68,26 @@ pub(super) async fn follow(
 
 #[cfg(test)]
 mod tests {
-    use super::{open, renew};
+    use super::{open, reload};
     use crate::node::config::Config;
 
     #[test]
-    fn a_renewed_certificate_is_shown_and_a_broken_one_is_not() {
-        let folder = tempfile::tempdir().unwrap();
+    fn renewed_certificate_is_loaded_and_invalid_one_is_ignored() {
+        let directory = tempfile::tempdir().unwrap();
         let mut config = Config::default();
-        config.node.data_dir = folder.path().to_owned();
+        config.node.data_dir = directory.path().to_owned();
         assert!(open(&config).unwrap().is_none(), "no listener uses HTTPS");
         config.kv.tls_listen = Some("127.0.0.1:9005".parse().unwrap());
-        let shown = open(&config).unwrap().unwrap();
-        let file = folder.path().join("tls/cert.pem");
+        let current = open(&config).unwrap().unwrap();
+        let file = directory.path().join("tls/cert.pem");
         let first = std::fs::read(&file).unwrap();
 
-        assert!(!renew(&config, &shown).unwrap());
+        assert!(!reload(&config, &current).unwrap());
         std::fs::write(&file, "half a certif").unwrap();
-        assert!(renew(&config, &shown).unwrap_err().to_string().contains("cert.pem"));
+        assert!(reload(&config, &current).unwrap_err().to_string().contains("cert.pem"));
         std::fs::write(&file, first).unwrap();
-        assert!(!renew(&config, &shown).unwrap(), "the previous certificate is still in use");
+        assert!(!reload(&config, &current).unwrap(), "the previous certificate is still in use");
         std::fs::remove_file(&file).unwrap();
-        assert!(renew(&config, &shown).unwrap());
+        assert!(reload(&config, &current).unwrap());
     }
 }

@@ -12,27 +12,27 @@ use super::config::Config;
 use super::start::Node;
 
 /// The region for which the console signs requests if `s3.region` is not set.
-const USUAL_REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 
 /// The APIs that the console calls.
-pub(super) struct Apis<'a> {
+pub(super) struct ConsoleBackends<'a> {
     pub(super) admin: Api,
     pub(super) admin_token: &'a str,
     pub(super) s3: Api,
 }
 
 /// The request handlers for the two ports that serve the console.
-pub(super) struct Served {
+pub(super) struct ConsoleHandlers {
     /// Handler for the admin port, which serves both the admin API and the console.
     pub(super) with_admin: Api,
     /// Handler for the console's own port, which serves only the console.
-    pub(super) alone: Api,
+    pub(super) console_only: Api,
 }
 
 /// Creates the handlers. Both ports share one console, so that the session limits apply to the
 /// whole node.
-pub(super) fn served(config: &Config, node: &Node, apis: Apis<'_>) -> Served {
-    let Apis { admin, admin_token, s3 } = apis;
+pub(super) fn handlers(config: &Config, node: &Node, apis: ConsoleBackends<'_>) -> ConsoleHandlers {
+    let ConsoleBackends { admin, admin_token, s3 } = apis;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
@@ -42,19 +42,19 @@ pub(super) fn served(config: &Config, node: &Node, apis: Apis<'_>) -> Served {
             http: config.s3.listen.port(),
             https: config.s3.tls_listen.map(|address| address.port()),
         },
-        region: config.s3.region.clone().unwrap_or_else(|| USUAL_REGION.to_owned()),
+        region: config.s3.region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
         clock: Arc::new(AgreedClock {
             own: Arc::clone(&node.seams.clock),
             peers: Arc::clone(&node.coordinator.site().clocks),
         }),
         entropy: Arc::clone(&node.seams.entropy),
     });
-    let beside = console.clone();
-    Served {
+    let shared = console.clone();
+    ConsoleHandlers {
         with_admin: Api::new(move |request: Request| match Console::is_meant(&request) {
-            true => beside.clone().handle(request).boxed(),
+            true => shared.clone().handle(request).boxed(),
             false => admin.call(request),
         }),
-        alone: Api::new(move |request| console.clone().handle(request)),
+        console_only: Api::new(move |request| console.clone().handle(request)),
     }
 }

@@ -22,7 +22,7 @@ use crate::env::{Monotonic, deadline_in, metrics};
 use crate::membership::{ChitchatGossip, Liveness};
 use crate::types::NodeId;
 
-use super::addresses::preferred;
+use super::addresses::preferred_address;
 use super::config::{Config, HostPort};
 use super::peer_readiness::{PeerReadiness, Visibility};
 use super::start::Node;
@@ -64,7 +64,7 @@ struct Seed {
     addresses: Vec<SocketAddr>,
     /// Start time of the latest attempt, or `None` if there has been no attempt since members went
     /// missing.
-    tried: Option<Monotonic>,
+    last_attempt: Option<Monotonic>,
     attempts: u32,
     is_in_progress: bool,
 }
@@ -79,7 +79,8 @@ impl Seed {
             false if is_found => FOUND_DELAY,
             false => backoff.min(DELAY_MAX),
         };
-        !self.is_in_progress && self.tried.is_none_or(|tried| now.since(tried) >= delay)
+        !self.is_in_progress
+            && self.last_attempt.is_none_or(|last_attempt| now.since(last_attempt) >= delay)
     }
 }
 
@@ -115,7 +116,7 @@ impl Discovery {
         let seed = |host| Seed {
             host,
             addresses: Vec::new(),
-            tried: None,
+            last_attempt: None,
             attempts: 0,
             is_in_progress: false,
         };
@@ -144,7 +145,7 @@ impl Discovery {
             let mismatches = self.node.coordinator.transport().secret_mismatches().len();
             MISMATCHES.set(i64::try_from(mismatches).unwrap_or(i64::MAX));
             if visibility.is_complete() {
-                seeds.iter_mut().for_each(|seed| (seed.tried, seed.attempts) = (None, 0));
+                seeds.iter_mut().for_each(|seed| (seed.last_attempt, seed.attempts) = (None, 0));
             } else {
                 self.start_attempts(&mut seeds, &up, visibility, &finished);
             }
@@ -168,9 +169,9 @@ impl Discovery {
             .enumerate()
             .filter(|(_, seed)| seed.is_due(now, up, visibility))
             .collect();
-        due.sort_by_key(|(_, seed)| seed.tried);
+        due.sort_by_key(|(_, seed)| seed.last_attempt);
         for (index, seed) in due.into_iter().take(LOOKUPS_MAX.saturating_sub(in_progress)) {
-            (seed.tried, seed.attempts, seed.is_in_progress) =
+            (seed.last_attempt, seed.attempts, seed.is_in_progress) =
                 (Some(now), seed.attempts.saturating_add(1), true);
             let (discovery, host, up, finished) =
                 (self.clone(), seed.host.clone(), up.clone(), finished.clone());
@@ -188,7 +189,8 @@ impl Discovery {
         LOOKUPS.with_label_values(&[if found.is_ok() { "ok" } else { "failed" }]).inc();
         let mut addresses: Vec<SocketAddr> = found.into_iter().flatten().collect();
         // A dual-stack node is dialled in one family only.
-        let family = preferred(addresses.iter().copied(), self.listen).map(|it| it.is_ipv4());
+        let family =
+            preferred_address(addresses.iter().copied(), self.listen).map(|it| it.is_ipv4());
         addresses.retain(|address| Some(address.is_ipv4()) == family);
         let missing = addresses.iter().filter(|address| !up.contains(address));
         join_all(missing.map(|address| self.introduce(*address)).collect::<Vec<_>>()).await;

@@ -15,7 +15,7 @@ use crate::env::metrics::gauges;
 use crate::store::{DiskCondition, DiskDetails, DiskDirectories};
 use crate::types::ByteCount;
 
-use super::admin::health::disks::worst;
+use super::admin::health::disks::worst_disk_fact;
 use super::config::Node as Configured;
 use super::start::Node;
 
@@ -24,7 +24,7 @@ use super::start::Node;
 pub(super) const WORST_DISK: &str = "worst_disk";
 
 /// The gossip key for the capacity state. The value is [`REACHED`], [`EXCEEDS`] or empty.
-pub(super) const ROOM: &str = "room";
+pub(super) const CAPACITY_STATE: &str = "room";
 pub(super) const REACHED: &str = "reached";
 pub(super) const EXCEEDS: &str = "exceeds";
 
@@ -37,46 +37,46 @@ static DISKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-static ROOMS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static DISK_SPACE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Space on each working disk, in bytes. The folder label is the disk's directory; kind is \
          free, total, or held (live extent data).";
     gauges("quorate_disk_room_bytes", help, &["folder", "kind"])
 });
 
-static LIMIT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static CAPACITY_USAGE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Capacity usage in bytes, reported only if node.capacity_is_limit is set. The kind label \
          is held (bytes stored) or most (the limit).";
     gauges("quorate_capacity_bytes", help, &["kind"])
 });
 
 /// Returns the path as text, without repeated or trailing slashes.
-pub(super) fn folder_name(folder: &Path) -> String {
-    folder.components().collect::<PathBuf>().display().to_string()
+pub(super) fn normalized_path(directory: &Path) -> String {
+    directory.components().collect::<PathBuf>().display().to_string()
 }
 
 /// Returns the configured disk directories. If `node.disks` refers to the data directory by a
 /// different path, that path is used for both.
-pub(super) fn folders(configured: &Configured) -> DiskDirectories {
-    let real = |folder: &Path| std::fs::canonicalize(folder).ok();
-    let named: Vec<String> = configured.disks.iter().map(|disk| folder_name(disk)).collect();
+pub(super) fn disk_directories(configured: &Configured) -> DiskDirectories {
+    let real = |directory: &Path| std::fs::canonicalize(directory).ok();
+    let named: Vec<String> = configured.disks.iter().map(|disk| normalized_path(disk)).collect();
     let home = real(&configured.data_dir);
     let is_home = |name: &&String| home.is_some() && real(Path::new(name)) == home;
     let home = named.iter().find(is_home).cloned();
-    DiskDirectories { home: home.unwrap_or_else(|| folder_name(&configured.data_dir)), named }
+    DiskDirectories { home: home.unwrap_or_else(|| normalized_path(&configured.data_dir)), named }
 }
 
-fn show(disks: &[DiskDetails]) {
+fn update_metrics(disks: &[DiskDetails]) {
     for condition in DiskCondition::ALL {
         let count = disks.iter().filter(|disk| disk.condition == condition).count();
         set(&DISKS, &[condition.name()], count as u64);
     }
     // Remove the series of disks that are no longer in use.
-    ROOMS.reset();
+    DISK_SPACE.reset();
     for disk in disks {
         let Some(space) = disk.space else { continue };
-        set(&ROOMS, &[&disk.folder, "free"], space.free);
-        set(&ROOMS, &[&disk.folder, "total"], space.total);
-        set(&ROOMS, &[&disk.folder, "held"], disk.figures.map_or(0, |it| it.live_bytes));
+        set(&DISK_SPACE, &[&disk.folder, "free"], space.free);
+        set(&DISK_SPACE, &[&disk.folder, "total"], space.total);
+        set(&DISK_SPACE, &[&disk.folder, "held"], disk.figures.map_or(0, |it| it.live_bytes));
     }
 }
 
@@ -90,8 +90,8 @@ impl Node {
     pub(super) fn capacity(&self) -> ByteCount {
         let (layout, configured) = (self.membership.holder().current(), self.settings.capacity);
         let member = layout.as_ref().and_then(|it| it.member(self.coordinator.site().node));
-        let in_force = member.map(|member| u64::from(member.capacity.0));
-        in_force
+        let layout_gib = member.map(|member| u64::from(member.capacity.0));
+        layout_gib
             .filter(|gib| *gib != configured.0.div_ceil(1 << 30))
             .map_or(configured, ByteCount::gib)
     }
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// Logs a warning if the capacity exceeds the size of the disks.
-    pub(super) fn warn_of_capacity(&self) {
+    pub(super) fn warn_if_capacity_exceeds_disks(&self) {
         if let Some(total) = self.disks_below_capacity() {
             let capacity = self.capacity();
             tracing::warn!("the capacity of {capacity} exceeds the total disk size of {total}");
@@ -112,46 +112,48 @@ impl Node {
 
     /// Enforces the capacity if it is a limit, and publishes the state of the disks through gossip
     /// and metrics.
-    pub(super) fn look_at_disks(&self) {
+    pub(super) fn refresh_disk_state(&self) {
         let (disks, settings) = (self.blobs.segments(), &self.settings);
         // A capacity of 0 is not enforced, because the node must accept writes until it has handed
         // off its data.
-        let most = Some(self.capacity().0).filter(|most| *most > 0 && settings.capacity_is_limit);
-        disks.limit_to(most);
+        let limit =
+            Some(self.capacity().0).filter(|limit| *limit > 0 && settings.capacity_is_limit);
+        disks.limit_to(limit);
         let (used, facts) = (disks.capacity_use(), disks.facts());
-        show(&facts);
+        update_metrics(&facts);
         if let Some(used) = used {
-            set(&LIMIT, &["held"], used.held);
-            set(&LIMIT, &["most"], used.most);
+            set(&CAPACITY_USAGE, &["held"], used.held);
+            set(&CAPACITY_USAGE, &["most"], used.most);
         }
-        let is_meant = settings.capacity_is_limit || !settings.disks.named.is_empty();
-        let room = match used {
+        let is_capacity_absolute = settings.capacity_is_limit || !settings.disks.named.is_empty();
+        let capacity_state = match used {
             Some(used) if used.held >= used.most => REACHED,
-            _ if is_meant && self.disks_below_capacity().is_some() => EXCEEDS,
+            _ if is_capacity_absolute && self.disks_below_capacity().is_some() => EXCEEDS,
             _ => "",
         };
-        if is_meant || disks.are_several() {
-            self.membership.gossip().publish(ROOM, room.to_owned());
-            self.membership.gossip().publish(WORST_DISK, worst(&facts));
+        if is_capacity_absolute || disks.are_several() {
+            self.membership.gossip().publish(CAPACITY_STATE, capacity_state.to_owned());
+            self.membership.gossip().publish(WORST_DISK, worst_disk_fact(&facts));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Configured, folders};
+    use super::{Configured, disk_directories};
 
     #[test]
-    fn the_data_folder_is_known_among_the_disks_by_any_of_its_paths() {
+    fn data_directory_is_recognized_through_a_symlink() {
         let root = tempfile::tempdir().unwrap();
         let (data_dir, link) = (root.path().join("data"), root.path().join("link"));
         std::fs::create_dir(&data_dir).unwrap();
         std::os::unix::fs::symlink(&data_dir, &link).unwrap();
         let disks = vec!["/not//there/".into(), link.clone()];
 
-        let folders = folders(&Configured { data_dir, disks, ..Configured::default() });
+        let disk_directories =
+            disk_directories(&Configured { data_dir, disks, ..Configured::default() });
 
-        assert_eq!(folders.home, link.to_str().unwrap());
-        assert_eq!(folders.named, ["/not/there", folders.home.as_str()]);
+        assert_eq!(disk_directories.home, link.to_str().unwrap());
+        assert_eq!(disk_directories.named, ["/not/there", disk_directories.home.as_str()]);
     }
 }

@@ -34,9 +34,9 @@ struct Rejection {
 /// The last client write that was rejected for lack of space. It is cleared once it no longer
 /// reflects the state of the disks.
 #[derive(Debug, Default)]
-pub(super) struct Fullness(Option<Rejection>);
+pub(super) struct FullDiskDetector(Option<Rejection>);
 
-impl Fullness {
+impl FullDiskDetector {
     /// Records the current usage and the directory, if any, that rejected a write since the last
     /// call. Returns the directory that counts as full.
     pub(super) fn observe(
@@ -62,13 +62,13 @@ impl Fullness {
 mod tests {
     use std::time::Duration;
 
-    use super::{Fullness, Usage};
+    use super::{FullDiskDetector, Usage};
     use crate::env::Monotonic;
 
     /// Returns whether 96 MiB of disk space counts as full after the observations. Each observation
     /// holds whether a write was rejected, the occupied MiB and the time in seconds.
     fn is_full(observations: &[(bool, u64, u64)]) -> bool {
-        let (mut fullness, mut is_full) = (Fullness::default(), false);
+        let (mut fullness, mut is_full) = (FullDiskDetector::default(), false);
         for &(is_rejected, mib, second) in observations {
             let usage = Usage { occupied: mib << 20, total: 96 << 20 };
             let (rejected, now) = (is_rejected.then(|| "/a".into()), Duration::from_secs(second));

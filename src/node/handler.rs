@@ -20,7 +20,7 @@ use crate::replication::{
 use crate::topology::{TOPOLOGY_SERVICE, Topology};
 
 /// The handler for all peer RPCs, which dispatches them by service id.
-pub(super) struct Switchboard {
+pub(super) struct RpcDispatcher {
     pub(super) membership: Arc<Membership>,
     pub(super) coordinator: Coordinator,
     pub(super) blobs: Blobs,
@@ -34,7 +34,7 @@ pub(super) struct Switchboard {
 }
 
 #[async_trait]
-impl Handler for Switchboard {
+impl Handler for RpcDispatcher {
     async fn call(
         &self,
         context: RequestContext,
@@ -65,15 +65,15 @@ impl Handler for Switchboard {
             BLOB_SERVICE => self.blobs.server().serve_bulk(header, stream).await,
             MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.site().clock;
-                let taken_in = self.long_calls.take_in(clock, context, &header, stream).await;
-                let (request, caller) = taken_in?;
-                let answer = match service {
+                let received = self.long_calls.take_in(clock, context, &header, stream).await;
+                let (request, caller) = received?;
+                let response = match service {
                     MEMBERSHIP_SERVICE => self.membership.serve(request).await?,
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     _ => self.coordinator.serve_replica(request).await?,
                 };
-                caller.answer(answer).await
+                caller.answer(response).await
             }
             ServiceId(number) => Err(HandlerError::Refused(format!(
                 "service {number} does not support bulk transfers"

@@ -7,33 +7,33 @@ use crate::ring::Member;
 use crate::types::ByteCount;
 
 use super::config::Node as Configured;
-use super::start::Foundation;
+use super::start::StoredState;
 
 /// Logs each configured setting that differs from the layout, with the command that applies it.
-pub(super) fn warn_of_changes(configured: &Configured, foundation: &Foundation) {
+pub(super) fn warn_about_overrides(configured: &Configured, foundation: &StoredState) {
     let layout = foundation.holder.current();
     let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
-    for change in member.map(|member| overruled(configured, member)).unwrap_or_default() {
+    for change in member.map(|member| overridden_settings(configured, member)).unwrap_or_default() {
         tracing::warn!("{change}");
     }
 }
 
-fn overruled(configured: &Configured, member: &Member) -> Vec<String> {
+fn overridden_settings(configured: &Configured, member: &Member) -> Vec<String> {
     let mut changes = Vec::new();
     let change =
         format!("to apply the configured value, run: quorate layout stage set {}", configured.name);
     if configured.zone != member.zone.as_str() {
-        let (zone, in_force) = (&configured.zone, &member.zone);
+        let (zone, layout_value) = (&configured.zone, &member.zone);
         changes.push(format!(
-            "node.zone is '{zone}', but the layout has '{in_force}'; {change} --zone {zone}"
+            "node.zone is '{zone}', but the layout has '{layout_value}'; {change} --zone {zone}"
         ));
     }
     // The layout stores capacities in whole GiB.
     let gib = configured.capacity.0.div_ceil(1 << 30);
     if gib != u64::from(member.capacity.0) {
-        let in_force = ByteCount::gib(u64::from(member.capacity.0));
+        let layout_value = ByteCount::gib(u64::from(member.capacity.0));
         changes.push(format!(
-            "node.capacity is {}, but the layout has {in_force}; {change} --capacity {gib}GiB",
+            "node.capacity is {}, but the layout has {layout_value}; {change} --capacity {gib}GiB",
             configured.capacity
         ));
     }
@@ -42,7 +42,7 @@ fn overruled(configured: &Configured, member: &Member) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::overruled;
+    use super::overridden_settings;
     use crate::node::config::Node;
     use crate::ring::{Capacity, Member};
     use crate::types::{ByteCount, NodeId, Zone};
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_layout_fixed_is_not_changed_by_the_configuration() {
+    fn layout_overrides_configured_zone_and_capacity() {
         let configured = |zone: &str, capacity| Node {
             name: "n1".to_owned(),
             zone: zone.to_owned(),
@@ -65,9 +65,11 @@ mod tests {
             ..Node::default()
         };
 
-        assert!(overruled(&configured("a", ByteCount::gib(100)), &member(1)).is_empty());
-        assert!(overruled(&configured("a", ByteCount((99 << 30) + 1)), &member(1)).is_empty());
-        let changes = overruled(&configured("b", ByteCount::gib(200)), &member(1));
+        assert!(overridden_settings(&configured("a", ByteCount::gib(100)), &member(1)).is_empty());
+        assert!(
+            overridden_settings(&configured("a", ByteCount((99 << 30) + 1)), &member(1)).is_empty()
+        );
+        let changes = overridden_settings(&configured("b", ByteCount::gib(200)), &member(1));
 
         assert_eq!(
             changes,

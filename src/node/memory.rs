@@ -13,26 +13,26 @@ use crate::types::ByteCount;
 
 /// The cache gets the available memory divided by this number. The share is small because several
 /// nodes and other programs may run on one machine.
-const PART_OF_MEMORY: u64 = 32;
-const LEAST: ByteCount = ByteCount::mib(64);
-const MOST: ByteCount = ByteCount::mib(1024);
+const MEMORY_DIVISOR: u64 = 32;
+const CACHE_MIN: ByteCount = ByteCount::mib(64);
+const CACHE_MAX: ByteCount = ByteCount::mib(1024);
 
 /// The file that lists the cgroups of this process.
-const GROUPS: &str = "/proc/self/cgroup";
+const CGROUPS_FILE: &str = "/proc/self/cgroup";
 
 /// Returns the block cache size to use if `store.block_cache` is not set: 1/32 of the machine's
 /// memory or of the cgroup limit, clamped to the range from 64 MiB to 1 GiB.
 #[must_use]
-pub(super) fn usual_block_cache() -> ByteCount {
-    let (machine, groups) = (machine_bytes(), fs::read_to_string(GROUPS).unwrap_or_default());
-    let limits = limits_of(&groups).into_iter().filter_map(|file| fs::read_to_string(file).ok());
-    limits.map(|limit| part_of(machine, Some(&limit))).fold(part_of(machine, None), Ord::min)
+pub(super) fn default_block_cache() -> ByteCount {
+    let (machine, groups) = (machine_bytes(), fs::read_to_string(CGROUPS_FILE).unwrap_or_default());
+    let limits = limit_files(&groups).into_iter().filter_map(|file| fs::read_to_string(file).ok());
+    limits.map(|limit| cache_size(machine, Some(&limit))).fold(cache_size(machine, None), Ord::min)
 }
 
 /// Returns the memory limit files of the cgroups in `groups` and of all their ancestors. Each file
 /// holds a byte count or `max`. A container sees its own cgroup as the root, while the cgroup of a
 /// systemd service is nested below the root.
-fn limits_of(groups: &str) -> Vec<PathBuf> {
+fn limit_files(groups: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for line in groups.lines() {
         let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
@@ -51,21 +51,21 @@ fn machine_bytes() -> u64 {
     machine.totalram.saturating_mul(u64::from(machine.mem_unit))
 }
 
-fn part_of(machine: u64, group: Option<&str>) -> ByteCount {
+fn cache_size(machine: u64, group: Option<&str>) -> ByteCount {
     let group = group.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX);
-    ByteCount(machine.min(group) / PART_OF_MEMORY).clamp(LEAST, MOST)
+    ByteCount(machine.min(group) / MEMORY_DIVISOR).clamp(CACHE_MIN, CACHE_MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
-    use super::{limits_of, part_of};
+    use super::{cache_size, limit_files};
     use crate::types::ByteCount;
 
     #[test]
-    fn the_limits_of_services_and_of_containers_are_looked_at() {
-        let files = limits_of("4:memory:/docker/1\n1:cpu:/x\n0::/system.slice/quorate.service\n");
+    fn limit_files_cover_services_and_containers() {
+        let files = limit_files("4:memory:/docker/1\n1:cpu:/x\n0::/system.slice/quorate.service\n");
 
         for file in ["system.slice/quorate.service/memory.max", "memory/memory.limit_in_bytes"] {
             assert!(files.contains(&Path::new("/sys/fs/cgroup").join(file)), "{files:?}");
@@ -74,13 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_is_a_part_of_what_may_be_used() {
+    fn cache_size_is_a_fraction_of_available_memory() {
         let gib = |count: u64| count << 30;
 
-        assert_eq!(part_of(gib(16), None), ByteCount::mib(512));
-        assert_eq!(part_of(gib(16), Some("max\n")), ByteCount::mib(512));
-        assert_eq!(part_of(gib(16), Some("4294967296\n")), ByteCount::mib(128));
-        assert_eq!(part_of(gib(1), None), ByteCount::mib(64));
-        assert_eq!(part_of(gib(900), None), ByteCount::mib(1024));
+        assert_eq!(cache_size(gib(16), None), ByteCount::mib(512));
+        assert_eq!(cache_size(gib(16), Some("max\n")), ByteCount::mib(512));
+        assert_eq!(cache_size(gib(16), Some("4294967296\n")), ByteCount::mib(128));
+        assert_eq!(cache_size(gib(1), None), ByteCount::mib(64));
+        assert_eq!(cache_size(gib(900), None), ByteCount::mib(1024));
     }
 }

@@ -22,7 +22,7 @@ use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
 
 use super::config::HostPort;
-use super::start::COPIES;
+use super::start::DEFAULT_REPLICATION_FACTOR;
 
 /// Maximum time after startup for which a node that can serve some partitions stays unready because
 /// other partitions lack a quorum. It is twice the time for which Kubernetes DNS caches a record by
@@ -46,8 +46,8 @@ impl Visibility {
         let Some(layout) = layout else { return Self::default() };
         let missing = layout.members().iter().filter(|member| !up.contains(&member.node)).count();
         let has_quorum = |partition: &Partition| {
-            let keepers = ReplicaSet::of(layout, *partition);
-            let replicas = keepers.owners(COPIES);
+            let replica_set = ReplicaSet::of(layout, *partition);
+            let replicas = replica_set.owners(DEFAULT_REPLICATION_FACTOR);
             replicas.iter().filter(|node| up.contains(node)).count()
                 >= Level::Strict.writes(replicas.len())
         };
@@ -108,7 +108,7 @@ impl PeerReadiness {
 
     /// Returns the reason why the node is unready at `now`, if there is one. `has_sloppy_bucket` is
     /// called only if no partition has a quorum.
-    pub(super) fn obstacle(
+    pub(super) fn unready_reason(
         &self,
         now: Monotonic,
         has_sloppy_bucket: impl FnOnce() -> bool,
@@ -151,11 +151,11 @@ mod tests {
         let node = node("quorate-1:9002");
 
         see(&node, 6, 2, 5);
-        assert!(node.obstacle(at(59), || true).is_some());
-        assert!(node.obstacle(at(60), || false).is_none());
+        assert!(node.unready_reason(at(59), || true).is_some());
+        assert!(node.unready_reason(at(60), || false).is_none());
         see(&node, 6, 5, 0);
-        assert!(node.obstacle(at(600), || false).is_some());
-        assert!(node.obstacle(at(600), || true).is_none());
+        assert!(node.unready_reason(at(600), || false).is_some());
+        assert!(node.unready_reason(at(600), || true).is_none());
     }
 
     #[test]
@@ -166,7 +166,7 @@ mod tests {
 
             see(&node, members, 1, with_quorum);
 
-            assert_eq!(node.obstacle(at(2), || false), None);
+            assert_eq!(node.unready_reason(at(2), || false), None);
         }
     }
 
@@ -177,7 +177,7 @@ mod tests {
 
             see(&node, 3, 2, 0);
 
-            assert_eq!(node.obstacle(at(2), || false), None);
+            assert_eq!(node.unready_reason(at(2), || false), None);
         }
     }
 }

@@ -16,13 +16,13 @@ use crate::replication::PeerView;
 use crate::types::NodeId;
 
 use super::admin::traffic::is_idle;
-use super::disk::told;
+use super::disk_watcher::published_disk_state;
 
 /// Maximum age of a snapshot when gossip reports no change. Round-trip times change independently
 /// of gossip.
-const REFRESH: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-struct Known {
+struct PeerSnapshot {
     liveness: Liveness,
     round_trip_micros: u64,
     takes_writes: bool,
@@ -34,16 +34,16 @@ struct Known {
     revision: Option<u32>,
 }
 
-type Snapshot = BTreeMap<NodeId, Known>;
+type Snapshot = BTreeMap<NodeId, PeerSnapshot>;
 
 /// The latest state of all peers, according to gossip and the transport.
-pub(super) struct KnownPeers {
+pub(super) struct GossipPeerView {
     snapshot: ArcSwap<Snapshot>,
     gossip: Arc<dyn Gossip>,
     book: Arc<AddressBook>,
 }
 
-impl KnownPeers {
+impl GossipPeerView {
     /// Creates the view, and spawns the task that keeps it up to date.
     pub(super) fn follow(
         (gossip, book): (Arc<dyn Gossip>, Arc<AddressBook>),
@@ -57,9 +57,11 @@ impl KnownPeers {
         let mut changes = gossip.changes();
         let follow = async move {
             loop {
-                follower.snapshot.store(Arc::new(look(&*gossip, &*transport)));
+                follower.snapshot.store(Arc::new(take_snapshot(&*gossip, &*transport)));
                 let changed = std::pin::pin!(changes.changed());
-                if let Either::Left((Err(_), _)) = select(changed, clock.sleep(REFRESH)).await {
+                if let Either::Left((Err(_), _)) =
+                    select(changed, clock.sleep(REFRESH_INTERVAL)).await
+                {
                     return;
                 }
             }
@@ -69,7 +71,7 @@ impl KnownPeers {
     }
 }
 
-fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
+fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
     gossip
         .peers()
         .into_iter()
@@ -79,10 +81,10 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 .and_then(|round_trip| u64::try_from(round_trip.as_micros()).ok());
             // Round-trip times are truncated to milliseconds, so that measurement noise does not
             // permanently favor one nearby peer.
-            let known = Known {
+            let known = PeerSnapshot {
                 liveness: peer.liveness,
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
-                takes_writes: told(&peer) != DiskState::Stopped,
+                takes_writes: published_disk_state(&peer) != DiskState::Stopped,
                 is_idle: is_idle(&peer),
                 knows_kept: peer
                     .facts
@@ -98,7 +100,7 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
         .collect()
 }
 
-impl PeerView for KnownPeers {
+impl PeerView for GossipPeerView {
     fn liveness(&self, node: NodeId) -> Liveness {
         // A member that gossip has not seen since this node started is unreachable.
         self.snapshot.load().get(&node).map_or(Liveness::Down, |known| known.liveness)
@@ -113,8 +115,8 @@ impl PeerView for KnownPeers {
     }
 
     fn knows_kept(&self, node: NodeId) -> bool {
-        let told = self.snapshot.load().get(&node).and_then(|known| known.knows_kept);
-        told.unwrap_or_else(|| self.book.get(node).is_some_and(|known| known.knows_kept))
+        let reported = self.snapshot.load().get(&node).and_then(|known| known.knows_kept);
+        reported.unwrap_or_else(|| self.book.get(node).is_some_and(|known| known.knows_kept))
     }
 
     fn revision(&self, node: NodeId) -> u32 {

@@ -16,37 +16,37 @@ use rustix::process::geteuid;
 use crate::http::Tls;
 use crate::types::with_causes;
 
-use super::addresses::addresses;
+use super::addresses::resolve_addresses;
 use super::config::{Config, Fault};
 use super::minio_volume;
 
 /// The lowest port that an unprivileged process can bind.
-const PORTS_OF_ANYBODY: u16 = 1024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The purpose of a preflight run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum PreflightMode {
     /// The node is about to start.
     Start,
     /// The configuration is only being checked.
-    Nothing,
+    CheckOnly,
 }
 
 /// Returns the reasons why a node with this configuration would fail to start on this machine as
 /// the current user.
 pub async fn preflight(config: &Config) -> Vec<Fault> {
     let mut faults = minio_volume::faults(&config.node);
-    faults.extend(folder_fault(&config.node.data_dir));
+    faults.extend(directory_fault(&config.node.data_dir));
     if let (Some(certificate), Some(key)) = (&config.s3.tls_cert, &config.s3.tls_key)
         && let Err(error) = Tls::from_files(certificate, key)
     {
         faults.push(Fault { key: "s3.tls_cert", reason: error.to_string() });
     }
-    let ports = port_faults(config, Next::Nothing);
-    let hears_peers = ports.iter().all(|fault| fault.key != "peer.listen");
+    let ports = port_faults(config, PreflightMode::CheckOnly);
+    let has_peer_port = ports.iter().all(|fault| fault.key != "peer.listen");
     faults.extend(ports);
-    if hears_peers {
-        let advertised = addresses(config, None).await;
+    if has_peer_port {
+        let advertised = resolve_addresses(config, None).await;
         let fault = advertised.err().map(|error| with_causes(error.as_ref()));
         faults.extend(fault.map(|reason| Fault { key: "peer.advertise", reason }));
     }
@@ -57,18 +57,18 @@ pub async fn preflight(config: &Config) -> Vec<Fault> {
 ///
 /// # Errors
 /// Returns an error that names the first unusable port or directory and the remedy.
-pub(super) fn try_claims(config: &Config) -> anyhow::Result<()> {
+pub(super) fn check_ports_and_directory(config: &Config) -> anyhow::Result<()> {
     if let Some(fault) = minio_volume::faults(&config.node).first() {
         bail!("{fault}");
     }
-    let folder = &config.node.data_dir;
-    let ports = port_faults(config, Next::Start).into_iter().next();
+    let directory = &config.node.data_dir;
+    let ports = port_faults(config, PreflightMode::Start).into_iter().next();
     // If the directory cannot be created, the nearest existing ancestor usually shows the cause.
     let fault = ports.or_else(|| {
-        let made = std::fs::create_dir_all(folder);
-        let reason = |error: Error| format!("cannot create '{}': {error}", folder.display());
-        folder_fault(folder)
-            .or_else(|| Some(Fault { key: "node.data_dir", reason: reason(made.err()?) }))
+        let created = std::fs::create_dir_all(directory);
+        let reason = |error: Error| format!("cannot create '{}': {error}", directory.display());
+        directory_fault(directory)
+            .or_else(|| Some(Fault { key: "node.data_dir", reason: reason(created.err()?) }))
     });
     match fault {
         None => Ok(()),
@@ -76,13 +76,13 @@ pub(super) fn try_claims(config: &Config) -> anyhow::Result<()> {
     }
 }
 
-/// Returns a fault if the node could neither write to `folder` nor create it.
-fn folder_fault(folder: &Path) -> Option<Fault> {
-    let there = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let reason = match access(there, Access::WRITE_OK | Access::EXEC_OK) {
-        _ if !there.is_dir() => format!("'{}' is not a directory", there.display()),
+/// Returns a fault if the node could neither write to `directory` nor create it.
+fn directory_fault(directory: &Path) -> Option<Fault> {
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let reason = match access(existing, Access::WRITE_OK | Access::EXEC_OK) {
+        _ if !existing.is_dir() => format!("'{}' is not a directory", existing.display()),
         Ok(()) => return None,
-        Err(error) => format!("user {} cannot write to '{}' ({error})", user(), there.display()),
+        Err(error) => format!("user {} cannot write to '{}' ({error})", user(), existing.display()),
     };
     let advice = "make it a directory that the node's user owns, or choose a different directory with \
          --data DIR or QUORATE_NODE__DATA_DIR";
@@ -94,31 +94,34 @@ fn user() -> u32 {
 }
 
 /// Returns a fault for each configured listen address that cannot be bound.
-fn port_faults(config: &Config, next: Next) -> Vec<Fault> {
+fn port_faults(config: &Config, mode: PreflightMode) -> Vec<Fault> {
     let tcp = |address: SocketAddr| TcpListener::bind(address).map(drop);
     let udp = |address: SocketAddr| UdpSocket::bind(address).map(drop);
     let served = config.http_ports().into_iter();
-    let served =
-        served.filter_map(|(key, address)| fault_of(key, address, tcp(tried(address, next)), next));
+    let served = served.filter_map(|(key, address)| {
+        bind_fault(key, address, tcp(probe_address(address, mode)), mode)
+    });
     let peer = config.peer.listen;
-    served.chain(fault_of("peer.listen", peer, udp(tried(peer, next)), next)).collect()
+    served.chain(bind_fault("peer.listen", peer, udp(probe_address(peer, mode)), mode)).collect()
 }
 
 /// Returns the address to bind as a test of `address`. A configuration check uses an ephemeral
 /// port, which is enough to show that the IP address is local, unless the configured port is
 /// privileged.
-fn tried(address: SocketAddr, next: Next) -> SocketAddr {
-    match next {
-        Next::Nothing if address.port() >= PORTS_OF_ANYBODY => SocketAddr::new(address.ip(), 0),
+fn probe_address(address: SocketAddr, mode: PreflightMode) -> SocketAddr {
+    match mode {
+        PreflightMode::CheckOnly if address.port() >= FIRST_UNPRIVILEGED_PORT => {
+            SocketAddr::new(address.ip(), 0)
+        }
         _ => address,
     }
 }
 
-fn fault_of(
+fn bind_fault(
     key: &'static str,
     address: SocketAddr,
     bound: Result<(), Error>,
-    next: Next,
+    mode: PreflightMode,
 ) -> Option<Fault> {
     let error = bound.err()?;
     let variable = format!("QUORATE_{}", key.replace('.', "__").to_ascii_uppercase());
@@ -128,7 +131,7 @@ fn fault_of(
         IpAddr::V6(ip) => format!("[{ip}]"),
     };
     let reason = match error.kind() {
-        ErrorKind::AddrInUse if next == Next::Nothing => return None,
+        ErrorKind::AddrInUse if mode == PreflightMode::CheckOnly => return None,
         ErrorKind::AddrInUse => format!(
             "{address} is in use by another process, probably a running Quorate node or MinIO \
              server: stop that process, or choose a different port with {variable}={ip}:PORT"
@@ -139,7 +142,7 @@ fn fault_of(
             address.port()
         ),
         ErrorKind::PermissionDenied => format!(
-            "user {} is not allowed to listen on port {}: choose a port of {PORTS_OF_ANYBODY} or \
+            "user {} is not allowed to listen on port {}: choose a port of {FIRST_UNPRIVILEGED_PORT} or \
              above with {variable}={ip}:PORT, or grant the capability \
              (AmbientCapabilities=CAP_NET_BIND_SERVICE in a systemd unit)",
             user(),
@@ -156,7 +159,7 @@ fn fault_of(
 mod tests {
     use std::net::TcpListener;
 
-    use super::{preflight, try_claims};
+    use super::{check_ports_and_directory, preflight};
     use crate::node::config::Config;
 
     fn local() -> Config {
@@ -167,14 +170,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_start_would_do_by_itself_is_no_fault() {
+    async fn missing_data_directory_is_not_a_fault() {
         assert_eq!(preflight(&local()).await, []);
     }
 
     #[tokio::test]
-    async fn what_would_keep_a_node_from_starting_is_found_without_a_start() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("file");
+    async fn startup_faults_are_found_without_starting() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
         std::fs::write(&file, "").unwrap();
         let mut config = local();
         config.node.data_dir = file.join("data");
@@ -192,38 +195,38 @@ mod tests {
         assert!(faults[3].reason.contains("127.0.0.1"), "{}", faults[3]);
     }
 
-    /// Returns a configuration that uses `folder` and ephemeral ports.
-    fn claiming(folder: &std::path::Path) -> Config {
+    /// Returns a configuration that uses `directory` and ephemeral ports.
+    fn ephemeral_config(directory: &std::path::Path) -> Config {
         let mut config = Config::default();
         let any = "127.0.0.1:0".parse().unwrap();
         (config.s3.listen, config.kv.listen, config.admin.listen) = (any, any, any);
         config.peer.listen = any;
-        config.node.data_dir = folder.to_owned();
+        config.node.data_dir = directory.to_owned();
         config
     }
 
     #[test]
-    fn who_starts_a_node_twice_is_told_the_port_and_how_to_take_another() {
-        let folder = tempfile::tempdir().unwrap();
+    fn port_in_use_is_reported_with_a_remedy() {
+        let directory = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut config = claiming(folder.path());
-        try_claims(&config).unwrap();
+        let mut config = ephemeral_config(directory.path());
+        check_ports_and_directory(&config).unwrap();
 
         config.s3.listen = taken.local_addr().unwrap();
-        let refused = try_claims(&config).unwrap_err().to_string();
+        let error = check_ports_and_directory(&config).unwrap_err().to_string();
 
-        assert!(refused.contains(&format!("s3.listen: {} is in use", config.s3.listen)));
-        assert!(refused.contains("QUORATE_S3__LISTEN=127.0.0.1:PORT"), "{refused}");
+        assert!(error.contains(&format!("s3.listen: {} is in use", config.s3.listen)));
+        assert!(error.contains("QUORATE_S3__LISTEN=127.0.0.1:PORT"), "{error}");
     }
 
     #[test]
-    fn a_folder_that_is_none_is_named_with_how_to_take_another() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("file");
+    fn file_as_data_directory_is_reported_with_a_remedy() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
         std::fs::write(&file, "x").unwrap();
 
-        let refused = try_claims(&claiming(&file)).unwrap_err().to_string();
+        let error = check_ports_and_directory(&ephemeral_config(&file)).unwrap_err().to_string();
 
-        assert!(refused.contains(file.to_str().unwrap()) && refused.contains("--data DIR"));
+        assert!(error.contains(file.to_str().unwrap()) && error.contains("--data DIR"));
     }
 }

@@ -12,9 +12,9 @@ use crate::membership::{Liveness, PeerState, facts};
 use crate::ring::Layout;
 use crate::types::NodeId;
 
-use super::admin::health::reach::{Ability, Reach, reach};
+use super::admin::health::availability::{NodeAbility, QuorumAvailability, availability};
 use super::start::Node;
-use super::{disk, figures};
+use super::{disk_watcher, metrics};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -27,24 +27,37 @@ const CONFIRMED: &str = "confirmed";
 const CONFIRMATION_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the operations that node `id` can perform for its partitions, according to gossip.
-pub(super) fn ability(peers: &[PeerState], id: NodeId) -> Ability {
+pub(super) fn ability(peers: &[PeerState], id: NodeId) -> NodeAbility {
     let denies = |peer: &PeerState, fact: &str| peer.facts.get(fact).is_some_and(|it| it == "no");
     match peers.iter().find(|peer| peer.node == id && peer.liveness == Liveness::Up) {
-        None => Ability::Down,
-        Some(peer) if !disk::told(peer).takes_writes() => Ability::ReadOnly,
-        Some(peer) if denies(peer, facts::VOTES) || denies(peer, CONFIRMED) => Ability::Voteless,
-        Some(_) => Ability::Up,
+        None => NodeAbility::Down,
+        Some(peer) if !disk_watcher::published_disk_state(peer).takes_writes() => {
+            NodeAbility::ReadOnly
+        }
+        Some(peer) if denies(peer, facts::VOTES) || denies(peer, CONFIRMED) => {
+            NodeAbility::NonVoting
+        }
+        Some(_) => NodeAbility::Up,
     }
 }
 
 impl Node {
     /// Returns the partitions that lack a quorum, based on the last survey of joining and
     /// rebuilding replicas.
-    pub(super) fn reach(&self, layout: &Layout, peers: &[PeerState]) -> Reach {
+    pub(super) fn quorum_availability(
+        &self,
+        layout: &Layout,
+        peers: &[PeerState],
+    ) -> QuorumAvailability {
         let stopped = self.stopped_disk().map(|_| self.coordinator.site().node);
-        let of =
-            |node| if stopped == Some(node) { Ability::ReadOnly } else { ability(peers, node) };
-        reach(layout, &self.quorum_demands(), &of, &self.topology.uncounted(layout))
+        let ability_of =
+            |node| if stopped == Some(node) { NodeAbility::ReadOnly } else { ability(peers, node) };
+        availability(
+            layout,
+            &self.quorum_requirements(),
+            &ability_of,
+            &self.topology.uncounted(layout),
+        )
     }
 
     /// Updates the survey of joining and rebuilding replicas.
@@ -67,18 +80,23 @@ impl Node {
     }
 
     async fn check_quorums(&self, started: Monotonic) {
-        let (electorates, gossip) =
+        let (voter_configs, gossip) =
             (self.coordinator.replica().electorates(), self.membership.gossip());
-        let has_vote = electorates.has_vote();
+        let has_vote = voter_configs.has_vote();
         let is_starting = self.seams.clock.monotonic().since(started) < CONFIRMATION_GRACE;
         let fact = |is_true: bool| if is_true { "yes" } else { "no" }.to_owned();
         gossip.publish(facts::VOTES, fact(has_vote));
-        gossip.publish(CONFIRMED, fact(is_starting || electorates.is_trusted()));
+        gossip.publish(CONFIRMED, fact(is_starting || voter_configs.is_trusted()));
         self.survey_replicas().await;
         if let Some(layout) = self.membership.holder().current() {
             let (own, peers) =
-                (if has_vote { Ability::Up } else { Ability::Voteless }, self.peers());
-            figures::show_votes(own, &layout, &self.reach(&layout, &peers), &peers);
+                (if has_vote { NodeAbility::Up } else { NodeAbility::NonVoting }, self.peers());
+            metrics::update_quorums(
+                own,
+                &layout,
+                &self.quorum_availability(&layout, &peers),
+                &peers,
+            );
         }
     }
 }

@@ -20,49 +20,49 @@ use crate::ring::{Layout, Partition};
 use crate::store::StoreError;
 use crate::types::NodeId;
 
-use super::start::{COPIES, Node};
+use super::start::{DEFAULT_REPLICATION_FACTOR, Node};
 
 /// Interval between checks of the rebuild's progress.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum wait, per partition, for exchanges with the other replicas while the node regains its
 /// vote. After a timeout, the attempt starts over.
-const VOTES_WAIT: Duration = Duration::from_secs(600);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Number of partitions exchanged concurrently while the node regains its vote.
-const COMPARED_AT_ONCE: usize = 8;
+const EXCHANGE_CONCURRENCY: usize = 8;
 
 /// The outcome of an attempt to regain the vote.
-enum Regained {
-    Yes,
+enum VoteRecovery {
+    Recovered,
     /// All members already use a later voter configuration than the one that was created for this
     /// node.
-    Overtaken,
+    Superseded,
 }
 
 /// Returns how many other replicas must be consulted so that they intersect every majority, and
 /// therefore hold every write that a majority acknowledged.
-const fn enough(owners: usize) -> usize {
-    tolerated_failures(owners) + 1
+const fn sources_needed(replicas: usize) -> usize {
+    tolerated_failures(replicas) + 1
 }
 
 /// Returns whether `node` has completed exchanges with enough other replicas for every replication
 /// factor at which it is a replica.
-fn met_enough(
-    owners: &[NodeId],
+fn has_enough_sources(
+    replicas: &[NodeId],
     node: NodeId,
-    copies: &BTreeSet<usize>,
-    met: &BTreeMap<NodeId, QuorumStatus>,
+    replication_factors: &BTreeSet<usize>,
+    exchanged: &BTreeMap<NodeId, QuorumStatus>,
 ) -> bool {
-    copies.iter().all(|&n| {
-        let owners = &owners[..n.min(owners.len())];
-        let others = || owners.iter().filter(|owner| **owner != node);
-        let counted = others().filter_map(|owner| met.get(owner));
+    replication_factors.iter().all(|&n| {
+        let replicas = &replicas[..n.min(replicas.len())];
+        let others = || replicas.iter().filter(|replica| **replica != node);
+        let counted = others().filter_map(|replica| exchanged.get(replica));
         let counted = counted.filter(|standing| **standing == QuorumStatus::Counted).count();
         // After an exchange with every other replica, no source remains, even if some of them also
         // lost their data. Rows whose only replica was this node are lost.
-        let all_met = others().all(|owner| met.contains_key(owner));
-        !owners.contains(&node) || counted >= enough(owners.len()) || all_met
+        let has_all_sources = others().all(|replica| exchanged.contains_key(replica));
+        !replicas.contains(&node) || counted >= sources_needed(replicas.len()) || has_all_sources
     })
 }
 
@@ -72,32 +72,32 @@ fn has_lost_all_replicas(
     layout: &Layout,
     (partition, n): (Partition, usize),
     node: NodeId,
-    met: &BTreeMap<NodeId, QuorumStatus>,
+    exchanged: &BTreeMap<NodeId, QuorumStatus>,
 ) -> bool {
-    let keepers = ReplicaSet::of(layout, partition);
-    let is_intact = |replica: &NodeId| met.get(replica) == Some(&QuorumStatus::Counted);
+    let replica_set = ReplicaSet::of(layout, partition);
+    let is_intact = |replica: &NodeId| exchanged.get(replica) == Some(&QuorumStatus::Counted);
     // During a reassignment the former replica still has the rows, unless it was removed while it was down.
     let former = layout.shift(partition).into_iter().flat_map(|shift| shift.before.iter().take(n));
-    let mut former = former.map(|tenure| tenure.node).filter(|it| !keepers.is_owner(*it, n));
-    keepers.is_owner(node, n)
-        && !keepers.owners(n).iter().any(is_intact)
+    let mut former = former.map(|tenure| tenure.node).filter(|it| !replica_set.is_owner(*it, n));
+    replica_set.is_owner(node, n)
+        && !replica_set.owners(n).iter().any(is_intact)
         && former.all(|former| layout.course().lost.contains(&former))
 }
 
 impl Node {
     /// Returns the worker that marks restored partitions until the rebuild is complete.
-    pub(super) fn rebuilder(self: &Arc<Self>) -> Worker {
+    pub(super) fn rebuild_worker(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
                 let node = node.upgrade()?;
                 if !node.coordinator.replica().standings().rebuilt.is_under_way() {
                     return None;
                 }
-                let looked = node.look_what_is_back().await;
-                if let Err(error) = &looked {
+                let result = node.mark_restored_partitions().await;
+                if let Err(error) = &result {
                     tracing::warn!(%error, "failed to check the progress of the rebuild");
                 }
-                Some(NextStep::after(LOOK_EVERY).telling(&looked))
+                Some(NextStep::after(CHECK_INTERVAL).telling(&result))
             }
             .boxed()
         };
@@ -107,35 +107,38 @@ impl Node {
     /// Returns the worker that regains this node's vote after a rebuild. The worker creates a voter
     /// configuration that includes this node, merges the state that the other replicas hold from
     /// that point on, and then enables voting (rule 9 of the strong level).
-    pub(super) fn voter(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, u32)> = |(node, overtaken)| {
-            async move { node.upgrade()?.look_after_votes(overtaken).await }.boxed()
+    pub(super) fn vote_recovery_worker(self: &Arc<Self>) -> Worker {
+        let step: Step<(Weak<Self>, u32)> = |(node, times_superseded)| {
+            async move { node.upgrade()?.vote_recovery_step(times_superseded).await }.boxed()
         };
         Worker::new("votes", NextStep::now(), (Arc::downgrade(self), 0), step)
     }
 
-    async fn look_after_votes(&self, overtaken: &mut u32) -> Option<NextStep> {
+    async fn vote_recovery_step(&self, times_superseded: &mut u32) -> Option<NextStep> {
         let standings = self.coordinator.replica().standings();
         if standings.electorates.has_vote() {
             return None;
         }
         if standings.rebuilt.is_under_way() {
-            return Some(NextStep::after(LOOK_EVERY));
+            return Some(NextStep::after(CHECK_INTERVAL));
         }
-        let regained = self.try_to_regain_votes().await;
+        let regained = self.try_to_regain_vote().await;
         match &regained {
-            Ok(Regained::Yes) => return None,
+            Ok(VoteRecovery::Recovered) => return None,
             // Another rebuilt node created a later voter configuration. Back off, because two nodes
             // that retry immediately would keep superseding each other.
-            Ok(Regained::Overtaken) => *overtaken = overtaken.saturating_add(1),
+            Ok(VoteRecovery::Superseded) => *times_superseded = times_superseded.saturating_add(1),
             Err(error) => {
                 tracing::debug!(%error, "failed to regain the vote for strong buckets; retrying")
             }
         }
-        Some(NextStep::after(LOOK_EVERY.saturating_mul((*overtaken).max(1))).telling(&regained))
+        Some(
+            NextStep::after(CHECK_INTERVAL.saturating_mul((*times_superseded).max(1)))
+                .telling(&regained),
+        )
     }
 
-    async fn try_to_regain_votes(&self) -> Result<Regained, ReplicationError> {
+    async fn try_to_regain_vote(&self) -> Result<VoteRecovery, ReplicationError> {
         // This node fences its partitions at its current time. A clock that runs ahead would fence
         // off future writes.
         self.coordinator.site().check_clock()?;
@@ -143,35 +146,37 @@ impl Node {
         let number = self.coordinator.begin_electorate().await?;
         // The buckets come first, because their replication factors determine which partitions this
         // node replicates.
-        self.agree_on_buckets(&layout).await?;
-        let copies = self.copies();
-        let owned = self.owned(&layout, &copies);
+        self.sync_buckets_with_voters(&layout).await?;
+        let replication_factors = self.replication_factors();
+        let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
         // This node's fences must be at least as recent as those of the other replicas.
-        self.repair.fence_own(&owned, self.repair.present()).await?;
-        for some in owned.chunks(COMPARED_AT_ONCE) {
-            let meeting = some.iter().map(|partition| self.meet(&layout, &copies, *partition));
-            try_join_all(meeting).await?;
+        self.repair.fence_own(&replicated_partitions, self.repair.present()).await?;
+        for batch in replicated_partitions.chunks(EXCHANGE_CONCURRENCY) {
+            let exchanges = batch.iter().map(|partition| {
+                self.exchange_partition(&layout, &replication_factors, *partition)
+            });
+            try_join_all(exchanges).await?;
         }
         let electorates = self.coordinator.replica().electorates();
         electorates.regain(number).await?;
         if !electorates.has_vote() {
-            return Ok(Regained::Overtaken);
+            return Ok(VoteRecovery::Superseded);
         }
         tracing::info!(electorate = number.0, "regained the vote for strong buckets");
-        Ok(Regained::Yes)
+        Ok(VoteRecovery::Recovered)
     }
 
     /// Synchronizes buckets and credentials until this node agrees with every other metadata voter.
     /// If this node was part of the majority for the last change, only one other voter may hold
     /// that change.
-    async fn agree_on_buckets(&self, layout: &Layout) -> Result<(), ReplicationError> {
+    async fn sync_buckets_with_voters(&self, layout: &Layout) -> Result<(), ReplicationError> {
         let node = self.coordinator.site().node;
-        let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
+        let deadline = deadline_in(&*self.seams.clock, EXCHANGE_TIMEOUT);
         for &peer in ReplicaSet::of_everybody(layout).all() {
             while peer != node && !self.directory.agrees_with(peer).await.unwrap_or(false) {
                 let name = self.coordinator.peers().name_of(peer);
-                let what = format!("the buckets are not in sync with node {name} yet");
-                self.wait_a_little(deadline, what).await?;
+                let reason = format!("the buckets are not in sync with node {name} yet");
+                self.sleep_or_time_out(deadline, reason).await?;
             }
         }
         Ok(())
@@ -179,48 +184,48 @@ impl Node {
 
     /// Runs exchanges for `partition` until enough other replicas have taken part. This node
     /// initiates each exchange, so it sees everything that those replicas hold from now on.
-    async fn meet(
+    async fn exchange_partition(
         &self,
         layout: &Layout,
-        copies: &BTreeSet<usize>,
+        replication_factors: &BTreeSet<usize>,
         partition: Partition,
     ) -> Result<(), ReplicationError> {
         let node = self.coordinator.site().node;
-        let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
-        let keepers = ReplicaSet::of(layout, partition);
-        let most = copies.last().copied().unwrap_or(COPIES);
-        let mut missing = keepers.owners(most).to_vec();
-        missing.retain(|owner| *owner != node);
-        let mut met = BTreeMap::new();
+        let deadline = deadline_in(&*self.seams.clock, EXCHANGE_TIMEOUT);
+        let replica_set = ReplicaSet::of(layout, partition);
+        let widest = replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+        let mut missing = replica_set.owners(widest).to_vec();
+        missing.retain(|replica| *replica != node);
+        let mut exchanged = BTreeMap::new();
         loop {
-            for &owner in &missing {
-                match self.repair.meet(partition, owner).await {
-                    Ok(other) => met.extend(other.map(|other| (owner, other.standing))),
+            for &replica in &missing {
+                match self.repair.meet(partition, replica).await {
+                    Ok(other) => exchanged.extend(other.map(|other| (replica, other.standing))),
                     Err(error) => {
-                        tracing::debug!(%partition, %owner, %error, "exchange with a replica failed")
+                        tracing::debug!(%partition, %replica, %error, "exchange with a replica failed")
                     }
                 }
             }
-            if met_enough(keepers.all(), node, copies, &met) {
+            if has_enough_sources(replica_set.all(), node, replication_factors, &exchanged) {
                 return Ok(());
             }
-            missing.retain(|owner| !met.contains_key(owner));
-            let what = format!(
+            missing.retain(|replica| !exchanged.contains_key(replica));
+            let reason = format!(
                 "too few replicas completed an exchange for partition {}",
                 partition.as_u32()
             );
-            self.wait_a_little(deadline, what).await?;
+            self.sleep_or_time_out(deadline, reason).await?;
         }
     }
 
     /// Sleeps for one check interval, or returns an error with `reason` if `deadline` has passed.
-    async fn wait_a_little(
+    async fn sleep_or_time_out(
         &self,
         deadline: Monotonic,
         reason: String,
     ) -> Result<(), ReplicationError> {
         if self.seams.clock.monotonic() < deadline {
-            self.seams.clock.sleep(LOOK_EVERY).await;
+            self.seams.clock.sleep(CHECK_INTERVAL).await;
             return Ok(());
         }
         let (answered, needed, outcome) = (0, 1, Outcome::None);
@@ -228,8 +233,13 @@ impl Node {
     }
 
     /// Returns every replication factor and fragment count that rows may have.
-    fn copies(&self) -> BTreeSet<usize> {
-        self.directory.copies_ever().into_iter().map(usize::from).chain([COPIES]).collect()
+    fn replication_factors(&self) -> BTreeSet<usize> {
+        self.directory
+            .copies_ever()
+            .into_iter()
+            .map(usize::from)
+            .chain([DEFAULT_REPLICATION_FACTOR])
+            .collect()
     }
 
     /// Fetches the buckets from the nodes that this node is rebuilt from, and returns the nodes
@@ -255,43 +265,48 @@ impl Node {
         synced
     }
 
-    async fn look_what_is_back(&self) -> Result<(), ReplicationError> {
+    async fn mark_restored_partitions(&self) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
         // The replication factors are unknown until the buckets are known.
         if self.directory.unready().is_some() {
             return Ok(());
         }
         let synced = self.sync_buckets_with_sources(&layout).await;
-        let copies = self.copies();
-        let owned = self.owned(&layout, &copies);
+        let replication_factors = self.replication_factors();
+        let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
-        for &partition in &owned {
+        for &partition in &replicated_partitions {
             if rebuilt.has(partition) {
                 continue;
             }
-            let keepers = ReplicaSet::of(&layout, partition);
-            let met = self.repair.exchanged(partition);
+            let replica_set = ReplicaSet::of(&layout, partition);
+            let exchanged = self.repair.exchanged(partition);
             let node = self.coordinator.site().node;
-            if !met_enough(keepers.all(), node, &copies, &met)
-                || !met.keys().all(|source| synced.contains(source))
+            if !has_enough_sources(replica_set.all(), node, &replication_factors, &exchanged)
+                || !exchanged.keys().all(|source| synced.contains(source))
                 || self.blobs.fetcher().has_recoverable_backlog(partition).await?
             {
                 continue;
             }
-            let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &met);
+            let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &exchanged);
             self.directory.record_lost_partition(&layout, partition, is_lost).await?;
             rebuilt.note(partition).await?;
         }
-        Ok(self.follow_rebuilding(&owned).await?)
+        Ok(self.publish_rebuild_progress(&replicated_partitions).await?)
     }
 
     /// Publishes the rebuild's progress, and ends the rebuild once every partition that this node
     /// replicates in the current layout is restored. A gateway replicates no partition, so its
     /// rebuild ends at once.
-    async fn follow_rebuilding(&self, owned: &[Partition]) -> Result<(), StoreError> {
+    async fn publish_rebuild_progress(
+        &self,
+        replicated_partitions: &[Partition],
+    ) -> Result<(), StoreError> {
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let gossip = self.membership.gossip();
-        let Some(RebuildProgress { done, total }) = rebuilt.progress(owned) else { return Ok(()) };
+        let Some(RebuildProgress { done, total }) = rebuilt.progress(replicated_partitions) else {
+            return Ok(());
+        };
         if done < total {
             gossip.publish(facts::REBUILDING, format!("{done}/{total}"));
             return Ok(());
@@ -307,10 +322,14 @@ impl Node {
     }
 
     /// Returns the partitions that this node replicates for at least one bucket.
-    fn owned(&self, layout: &Layout, copies: &BTreeSet<usize>) -> Vec<Partition> {
+    fn replicated_partitions(
+        &self,
+        layout: &Layout,
+        replication_factors: &BTreeSet<usize>,
+    ) -> Vec<Partition> {
         let node = self.coordinator.site().node;
-        let most = copies.last().copied().unwrap_or(COPIES);
-        ReplicaSet::partitions_of(layout, node, most).collect()
+        let widest = replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+        ReplicaSet::partitions_of(layout, node, widest).collect()
     }
 }
 
@@ -318,7 +337,7 @@ impl Node {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{enough, met_enough};
+    use super::{has_enough_sources, sources_needed};
     use crate::consensus::majority;
     use crate::replication::QuorumStatus;
     use crate::types::NodeId;
@@ -327,49 +346,49 @@ mod tests {
         NodeId::from_bytes([id; 16])
     }
 
-    fn met(ids: &[u8]) -> BTreeMap<NodeId, QuorumStatus> {
-        met_as(ids, QuorumStatus::Counted)
+    fn exchanged(ids: &[u8]) -> BTreeMap<NodeId, QuorumStatus> {
+        exchanged_as(ids, QuorumStatus::Counted)
     }
 
-    fn met_as(ids: &[u8], standing: QuorumStatus) -> BTreeMap<NodeId, QuorumStatus> {
+    fn exchanged_as(ids: &[u8], standing: QuorumStatus) -> BTreeMap<NodeId, QuorumStatus> {
         ids.iter().map(|id| (node(*id), standing)).collect()
     }
 
     #[test]
-    fn enough_others_meet_every_majority_that_acknowledged_without_this_node() {
-        for owners in 1..16 {
+    fn sources_intersect_every_majority() {
+        for replicas in 1..16 {
             // The lost node may have been part of the majority, so the sources must include another
             // node of that majority.
-            assert!(enough(owners) + majority(owners) > owners, "{owners}");
+            assert!(sources_needed(replicas) + majority(replicas) > replicas, "{replicas}");
         }
-        assert_eq!((enough(3), enough(4), enough(5)), (2, 2, 3));
+        assert_eq!((sources_needed(3), sources_needed(4), sources_needed(5)), (2, 2, 3));
     }
 
     #[test]
-    fn who_lost_its_folder_too_does_not_count_unless_all_others_were_met() {
-        let owners: Vec<NodeId> = (1..=5).map(node).collect();
+    fn rebuilding_source_counts_only_after_exchanges_with_all_replicas() {
+        let replicas: Vec<NodeId> = (1..=5).map(node).collect();
         let five = BTreeSet::from([5]);
-        let mut met = met(&[3, 4]);
-        met.extend(met_as(&[2], QuorumStatus::Rebuilding));
+        let mut exchanged = exchanged(&[3, 4]);
+        exchanged.extend(exchanged_as(&[2], QuorumStatus::Rebuilding));
 
-        assert!(!met_enough(&owners, node(1), &five, &met));
-        met.extend(self::met(&[5]));
-        assert!(met_enough(&owners, node(1), &five, &met));
-        let emptied = met_as(&[2, 3], QuorumStatus::Rebuilding);
-        assert!(met_enough(&owners[..3], node(1), &BTreeSet::from([3]), &emptied));
+        assert!(!has_enough_sources(&replicas, node(1), &five, &exchanged));
+        exchanged.extend(self::exchanged(&[5]));
+        assert!(has_enough_sources(&replicas, node(1), &five, &exchanged));
+        let emptied = exchanged_as(&[2, 3], QuorumStatus::Rebuilding);
+        assert!(has_enough_sources(&replicas[..3], node(1), &BTreeSet::from([3]), &emptied));
     }
 
     #[test]
-    fn each_number_of_copies_needs_its_own_owners() {
-        let owners: Vec<NodeId> = (1..=5).map(node).collect();
+    fn each_replication_factor_needs_its_own_sources() {
+        let replicas: Vec<NodeId> = (1..=5).map(node).collect();
         let (three, both) = (BTreeSet::from([3]), BTreeSet::from([3, 5]));
 
-        assert!(met_enough(&owners, node(1), &three, &met(&[2, 3])));
-        assert!(!met_enough(&owners, node(1), &three, &met(&[2])));
-        assert!(!met_enough(&owners, node(1), &both, &met(&[2, 3])));
-        assert!(!met_enough(&owners, node(1), &both, &met(&[3, 4, 5])));
-        assert!(met_enough(&owners, node(1), &both, &met(&[2, 3, 4])));
+        assert!(has_enough_sources(&replicas, node(1), &three, &exchanged(&[2, 3])));
+        assert!(!has_enough_sources(&replicas, node(1), &three, &exchanged(&[2])));
+        assert!(!has_enough_sources(&replicas, node(1), &both, &exchanged(&[2, 3])));
+        assert!(!has_enough_sources(&replicas, node(1), &both, &exchanged(&[3, 4, 5])));
+        assert!(has_enough_sources(&replicas, node(1), &both, &exchanged(&[2, 3, 4])));
         // A node that is a replica only at factor 5 needs no quorum at factor 3.
-        assert!(met_enough(&owners, node(4), &both, &met(&[1, 2, 5])));
+        assert!(has_enough_sources(&replicas, node(4), &both, &exchanged(&[1, 2, 5])));
     }
 }

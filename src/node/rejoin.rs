@@ -28,16 +28,16 @@ use crate::net::{FrameMetadata, QuicConfig, QuicLimits, QuicTransport, Transport
 use crate::store::{Disk, OsDisk};
 use crate::types::{DiskId, NodeId};
 
-use super::addresses::addresses;
+use super::addresses::resolve_addresses;
 use super::config::Config;
 use super::secrets::Secrets;
-use super::start::Seams;
+use super::start::NodeEnvironment;
 
 /// Timeout for one peer's response. When a cluster starts for the first time, no peer responds.
-const ANSWER_MAX: Duration = Duration::from_millis(1_000);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Maximum wait for the peers to notice that the member's previous process is down.
-const FALLEN_WAIT: Duration = Duration::from_secs(20);
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const FAILURE_DETECTION_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Empty link state for a node that has no identity, layout or HLC time yet.
 struct NoFacts;
@@ -52,7 +52,7 @@ impl FrameMetadata for NoFacts {
 
 /// The interpretation of an empty data directory on a node that the peers know as a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EmptyFolder {
+pub enum EmptyDirectory {
     /// The disk is not mounted, so the node must not start.
     Unmounted,
     /// The disk is lost, so the node rejoins under the member's identity and is rebuilt.
@@ -60,7 +60,7 @@ pub enum EmptyFolder {
 }
 
 /// The injected dependencies that exist before the data directory is opened.
-pub(super) struct Outside {
+pub(super) struct ProcessEnvironment {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) tasks: Arc<dyn Tasks>,
@@ -72,32 +72,34 @@ pub(super) struct Outside {
 /// # Errors
 /// Returns an error if the disk may be unmounted, if the peers report the member as running, or if
 /// they disagree about its identity. These cases need an operator.
-pub(super) async fn recall(
+pub(super) async fn find_former_member(
     config: &Config,
     secret: &Secrets,
-    outside: &Outside,
-    empty: EmptyFolder,
+    environment: &ProcessEnvironment,
+    empty: EmptyDirectory,
 ) -> anyhow::Result<Option<FormerMember>> {
     if config.cluster.peers.is_empty() {
         return Ok(None);
     }
-    let found = identity_in(&config.node.data_dir, &outside.tasks).await?;
+    let found = read_identity(&config.node.data_dir, &environment.tasks).await?;
     if found.as_ref().is_some_and(|identity| identity.cluster.is_some()) {
         return Ok(None);
     }
-    let (address, mut seeds) = addresses(config, None).await?;
+    let (address, mut seeds) = resolve_addresses(config, None).await?;
     seeds.retain(|seed| *seed != address);
-    let transport = provisional(config, secret, outside)?;
-    let who = (config.node.name.as_str(), address);
-    let asked = ask_until_clear(&*transport, outside, &seeds, who, found.as_ref()).await;
-    let is_lost = match &asked {
-        Ok(Some(member)) if empty == EmptyFolder::Unmounted => {
-            has_approval(&*transport, outside, &seeds, who, member).await
+    let transport = temporary_transport(config, secret, environment)?;
+    let name_and_address = (config.node.name.as_str(), address);
+    let result =
+        query_until_settled(&*transport, environment, &seeds, name_and_address, found.as_ref())
+            .await;
+    let is_lost = match &result {
+        Ok(Some(member)) if empty == EmptyDirectory::Unmounted => {
+            has_approval(&*transport, environment, &seeds, name_and_address, member).await
         }
-        _ => empty == EmptyFolder::Lost,
+        _ => empty == EmptyDirectory::Lost,
     };
     transport.close(Duration::from_millis(100)).await;
-    match asked? {
+    match result? {
         Some(_) if !is_lost => bail!(
             "the data directory '{}' {}, but the cluster knows node {name} as a member. Check \
              that its disk is mounted. If the disk is lost, run 'quorate node rebuild {name}' on \
@@ -114,65 +116,68 @@ pub(super) async fn recall(
 /// Returns whether any reachable member holds an operator's approval to rebuild `member`.
 async fn has_approval(
     transport: &dyn Transport,
-    outside: &Outside,
+    environment: &ProcessEnvironment,
     seeds: &[SocketAddr],
-    who: (&str, SocketAddr),
+    name_and_address: (&str, SocketAddr),
     member: &FormerMember,
 ) -> bool {
-    let (peers, _) = ask_all(transport, outside, seeds, who).await;
-    let deadline = deadline_in(&*outside.clock, ANSWER_MAX);
-    let asked =
+    let (peers, _) = query_peers(transport, environment, seeds, name_and_address).await;
+    let deadline = deadline_in(&*environment.clock, RESPONSE_TIMEOUT);
+    let requests =
         peers.into_iter().map(|peer| is_rebuild_approved(transport, peer, member, deadline));
-    join_all(asked).await.contains(&true)
+    join_all(requests).await.contains(&true)
 }
 
-/// Reads the identity stored in `folder`. An empty directory stays empty.
-async fn identity_in(folder: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<Option<Identity>> {
-    let folder = folder.to_owned();
+/// Reads the identity stored in `directory`. An empty directory stays empty.
+async fn read_identity(
+    directory: &Path,
+    tasks: &Arc<dyn Tasks>,
+) -> anyhow::Result<Option<Identity>> {
+    let directory = directory.to_owned();
     let found = blocking(tasks, move || {
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&folder)?);
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&directory)?);
         Identity::peek(&disk)
     });
     Ok(found.await.context("the node is stopping")??)
 }
 
 /// Creates a transport with a throwaway node id on an ephemeral port.
-fn provisional(
+fn temporary_transport(
     config: &Config,
     secret: &Secrets,
-    outside: &Outside,
+    environment: &ProcessEnvironment,
 ) -> anyhow::Result<Arc<QuicTransport>> {
-    let nobody = NodeId::from_bytes(outside.entropy.next_id());
+    let temporary_id = NodeId::from_bytes(environment.entropy.next_id());
     Ok(QuicTransport::bind(
         QuicConfig {
             listen: SocketAddr::new(config.peer.listen.ip(), 0),
-            identity: secret.identity(nobody)?,
-            limits: QuicLimits { dial_timeout: ANSWER_MAX, ..QuicLimits::default() },
+            identity: secret.identity(temporary_id)?,
+            limits: QuicLimits { dial_timeout: RESPONSE_TIMEOUT, ..QuicLimits::default() },
         },
-        Arc::clone(&outside.clock),
-        Arc::clone(&outside.entropy),
-        Arc::clone(&outside.tasks),
+        Arc::clone(&environment.clock),
+        Arc::clone(&environment.entropy),
+        Arc::clone(&environment.tasks),
         Arc::new(NoFacts),
     )?)
 }
 
 /// Queries the peers until they agree that the member is down or that no such member exists. `own`
 /// is the identity stored in the data directory.
-async fn ask_until_clear(
+async fn query_until_settled(
     transport: &dyn Transport,
-    outside: &Outside,
+    environment: &ProcessEnvironment,
     seeds: &[SocketAddr],
     (name, address): (&str, SocketAddr),
     own: Option<&Identity>,
 ) -> anyhow::Result<Option<FormerMember>> {
-    let deadline = deadline_in(&*outside.clock, FALLEN_WAIT);
+    let deadline = deadline_in(&*environment.clock, FAILURE_DETECTION_TIMEOUT);
     loop {
-        let (_, answers) = ask_all(transport, outside, seeds, (name, address)).await;
-        if own.is_some_and(|own| is_meant(own, &answers)) {
+        let (_, responses) = query_peers(transport, environment, seeds, (name, address)).await;
+        if own.is_some_and(|own| matches_identity(own, &responses)) {
             return Ok(None);
         }
-        match resolve_previous_identity(&answers) {
-            PreviousIdentity::New if answers.is_empty() => {
+        match resolve_previous_identity(&responses) {
+            PreviousIdentity::New if responses.is_empty() => {
                 tracing::info!("no configured peer responded; started as a new node");
                 return Ok(None);
             }
@@ -182,8 +187,8 @@ async fn ask_until_clear(
                 "peers disagree on whether {name} at {address} is node {one} or node {other}: \
                  give this node a different name, or find out which data directory is correct"
             ),
-            PreviousIdentity::StillUp if outside.clock.monotonic() < deadline => {
-                outside.clock.sleep(ASK_AGAIN).await;
+            PreviousIdentity::StillUp if environment.clock.monotonic() < deadline => {
+                environment.clock.sleep(RETRY_DELAY).await;
             }
             PreviousIdentity::StillUp => bail!(
                 "this data directory is empty, but member {name} at {address} appears to be \
@@ -194,38 +199,38 @@ async fn ask_until_clear(
 }
 
 /// Returns whether the peers know exactly the identity `own`, and remember no later boot of it.
-fn is_meant(own: &Identity, answers: &[MemberLookup]) -> bool {
-    let mut known = answers.iter().filter_map(|answer| answer.member.as_ref()).peekable();
+fn matches_identity(own: &Identity, responses: &[MemberLookup]) -> bool {
+    let mut known = responses.iter().filter_map(|response| response.member.as_ref()).peekable();
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
 }
 
 /// Queries the seeds and the members that they name. Returns the nodes that responded, and their responses.
-async fn ask_all(
+async fn query_peers(
     transport: &dyn Transport,
-    outside: &Outside,
+    environment: &ProcessEnvironment,
     seeds: &[SocketAddr],
-    who: (&str, SocketAddr),
+    name_and_address: (&str, SocketAddr),
 ) -> (Vec<NodeId>, Vec<MemberLookup>) {
-    let ask = |address: SocketAddr| async move {
-        let deadline = deadline_in(&*outside.clock, ANSWER_MAX);
+    let query = |address: SocketAddr| async move {
+        let deadline = deadline_in(&*environment.clock, RESPONSE_TIMEOUT);
         let node = transport.identify(address, deadline).await.ok()?;
-        Some((node, query_former_member(transport, node, who, deadline).await.ok()?))
+        Some((node, query_former_member(transport, node, name_and_address, deadline).await.ok()?))
     };
-    let mut asked: BTreeSet<SocketAddr> = seeds.iter().copied().collect();
-    let mut answers: Vec<(NodeId, MemberLookup)> =
-        join_all(asked.iter().map(|seed| ask(*seed))).await.into_iter().flatten().collect();
-    let named = answers.iter().flat_map(|(_, answer)| answer.others.clone());
-    let others: BTreeSet<SocketAddr> = named.filter(|other| asked.insert(*other)).collect();
-    answers.extend(join_all(others.into_iter().map(ask)).await.into_iter().flatten());
-    answers.into_iter().unzip()
+    let mut queried: BTreeSet<SocketAddr> = seeds.iter().copied().collect();
+    let mut responses: Vec<(NodeId, MemberLookup)> =
+        join_all(queried.iter().map(|seed| query(*seed))).await.into_iter().flatten().collect();
+    let named = responses.iter().flat_map(|(_, response)| response.others.clone());
+    let others: BTreeSet<SocketAddr> = named.filter(|other| queried.insert(*other)).collect();
+    responses.extend(join_all(others.into_iter().map(query)).await.into_iter().flatten());
+    responses.into_iter().unzip()
 }
 
 /// Writes the identity of the member that lost its disk into the empty data directory.
 ///
 /// # Errors
 /// Returns an error if the identity cannot be written.
-pub(super) async fn re_enter(
-    seams: &Seams,
+pub(super) async fn adopt_identity(
+    seams: &NodeEnvironment,
     name: &str,
     member: FormerMember,
 ) -> anyhow::Result<()> {
@@ -246,10 +251,10 @@ pub(super) async fn re_enter(
 mod tests {
     use std::sync::Arc;
 
-    use super::{identity_in, is_meant, re_enter};
+    use super::{adopt_identity, matches_identity, read_identity};
     use crate::env::{Entropy, OsClock, OsEntropy, Tasks, TokioTasks};
     use crate::membership::{FormerMember, Identity, Liveness, MemberLookup};
-    use crate::node::{Foundation, Seams};
+    use crate::node::{NodeEnvironment, StoredState};
     use crate::store::{Disk, MetaOptions, OsDisk, RocksMeta};
     use crate::types::{ClusterId, NodeId};
 
@@ -260,38 +265,38 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_without_an_identity_stays_empty_when_it_is_looked_into() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn reading_the_identity_leaves_an_empty_directory_empty() {
+        let directory = tempfile::tempdir().unwrap();
         let tasks: Arc<dyn Tasks> = Arc::new(TokioTasks::current());
 
-        assert_eq!(identity_in(folder.path(), &tasks).await.unwrap(), None);
+        assert_eq!(read_identity(directory.path(), &tasks).await.unwrap(), None);
 
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]
-    fn a_member_that_missed_the_first_layout_has_lost_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(folder.path()).unwrap());
+    fn member_that_missed_the_first_layout_keeps_its_identity() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(directory.path()).unwrap());
         let entropy = OsEntropy::new();
         let own = Identity::start(&disk, &entropy).unwrap();
         let other = NodeId::from_bytes(entropy.next_id());
 
-        assert!(is_meant(&own, &[MemberLookup::default(), remembered(own.node, own.boot)]));
+        assert!(matches_identity(&own, &[MemberLookup::default(), remembered(own.node, own.boot)]));
         // The peers remember a directory with a higher boot count, or a different node.
-        assert!(!is_meant(&own, &[remembered(own.node, own.boot + 1)]));
-        assert!(!is_meant(&own, &[remembered(own.node, own.boot), remembered(other, 1)]));
-        assert!(!is_meant(&own, &[MemberLookup::default()]));
+        assert!(!matches_identity(&own, &[remembered(own.node, own.boot + 1)]));
+        assert!(!matches_identity(&own, &[remembered(own.node, own.boot), remembered(other, 1)]));
+        assert!(!matches_identity(&own, &[MemberLookup::default()]));
     }
 
     #[tokio::test]
-    async fn a_refilled_folder_is_no_outdated_one_though_the_lost_one_had_a_clock_that_was_ahead() {
-        let folder = tempfile::tempdir().unwrap();
+    async fn rebuilt_directory_is_not_stale_even_if_the_old_clock_ran_ahead() {
+        let directory = tempfile::tempdir().unwrap();
         let disk = |name: &str| -> Arc<dyn Disk> {
-            Arc::new(OsDisk::open(&folder.path().join(name)).unwrap())
+            Arc::new(OsDisk::open(&directory.path().join(name)).unwrap())
         };
-        let meta = RocksMeta::open(&folder.path().join("meta"), MetaOptions::default()).unwrap();
-        let seams = Seams {
+        let meta = RocksMeta::open(&directory.path().join("meta"), MetaOptions::default()).unwrap();
+        let seams = NodeEnvironment {
             clock: Arc::new(OsClock::new()),
             entropy: Arc::new(OsEntropy::new()),
             tasks: Arc::new(TokioTasks::current()),
@@ -304,8 +309,8 @@ mod tests {
         let known = remembered(NodeId::from_bytes([2; 16]), 4).member.unwrap();
         let member = FormerMember { alive: a_day_ahead, liveness: Liveness::Down, ..known };
 
-        re_enter(&seams, "n1", member).await.unwrap();
-        let foundation = Foundation::lay(seams).await.unwrap();
+        adopt_identity(&seams, "n1", member).await.unwrap();
+        let foundation = StoredState::lay(seams).await.unwrap();
 
         assert!(foundation.identity.rebuilding);
         // Peers treat a directory as rolled back if it is older than the last activity that they

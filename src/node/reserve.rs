@@ -14,76 +14,76 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use crate::types::ByteCount;
 
 /// Number of reserve files. Each allows one start on a full disk if the write-ahead log is short.
-const FILES: usize = 4;
+const FILE_COUNT: usize = 4;
 /// Maximum size of one reserve file.
-const FILE_MAX: ByteCount = ByteCount::mib(8);
+const FILE_SIZE_MAX: ByteCount = ByteCount::mib(8);
 /// A reserve file takes at most the free space divided by this number.
-const PART_OF_FREE: u64 = 256;
+const FREE_SPACE_DIVISOR: u64 = 256;
 /// Bytes written at startup in addition to the contents of the write-ahead log.
-const TIGHT: ByteCount = ByteCount::mib(4);
+const STARTUP_OVERHEAD: ByteCount = ByteCount::mib(4);
 
 /// The change to make to the reserve files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum ReserveAction {
     /// Create each missing file with this size in bytes.
-    Keep(u64),
+    Allocate(u64),
     /// Delete files until this many bytes have been freed.
-    GiveUp(u64),
+    Release(u64),
     Nothing,
 }
 
-fn step(free: u64, needed: u64) -> Step {
-    let size = (free / PART_OF_FREE).min(FILE_MAX.0);
+fn choose_action(free: u64, startup_bytes: u64) -> ReserveAction {
+    let size = (free / FREE_SPACE_DIVISOR).min(FILE_SIZE_MAX.0);
     match free {
-        free if free < needed => Step::GiveUp(needed - free),
-        _ if size >= 1 << 20 => Step::Keep(size),
-        _ => Step::Nothing,
+        free if free < startup_bytes => ReserveAction::Release(startup_bytes - free),
+        _ if size >= 1 << 20 => ReserveAction::Allocate(size),
+        _ => ReserveAction::Nothing,
     }
 }
 
 /// Returns an upper bound on the bytes that startup writes.
-fn needed(folder: &Path) -> u64 {
+fn startup_bytes(directory: &Path) -> u64 {
     // The tables do not exist yet at the first start.
-    let files = fs::read_dir(folder.join("meta")).into_iter().flatten().flatten();
+    let files = fs::read_dir(directory.join("meta")).into_iter().flatten().flatten();
     let logs = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
     let rows = logs.filter_map(|log| log.metadata().ok()).map(|log| log.len());
-    rows.fold(TIGHT.0, u64::saturating_add)
+    rows.fold(STARTUP_OVERHEAD.0, u64::saturating_add)
 }
 
-fn file(folder: &Path, number: usize) -> PathBuf {
-    folder.join(format!("reserve-{number}"))
+fn file(directory: &Path, number: usize) -> PathBuf {
+    directory.join(format!("reserve-{number}"))
 }
 
-/// Frees reserved space in `folder` if startup needs it, and otherwise reserves space for later
+/// Frees reserved space in `directory` if startup needs it, and otherwise reserves space for later
 /// starts.
 ///
 /// # Errors
 /// Returns an error if the directory cannot be inspected or modified. A failure to create a reserve
 /// file is not an error.
-pub(super) fn see_to(folder: &Path) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    let space = statvfs(folder)?;
-    match step(space.f_bavail.saturating_mul(space.f_frsize), needed(folder)) {
-        Step::Keep(size) => {
-            for number in 0..FILES {
-                keep(&file(folder, number), size);
+pub(super) fn adjust(directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    let space = statvfs(directory)?;
+    match choose_action(space.f_bavail.saturating_mul(space.f_frsize), startup_bytes(directory)) {
+        ReserveAction::Allocate(size) => {
+            for number in 0..FILE_COUNT {
+                allocate(&file(directory, number), size);
             }
         }
-        Step::GiveUp(lacking) => give_up(folder, lacking)?,
-        Step::Nothing => {}
+        ReserveAction::Release(shortfall) => release(directory, shortfall)?,
+        ReserveAction::Nothing => {}
     }
     Ok(())
 }
 
-/// Deletes reserve files until `lacking` bytes have been freed or no file remains.
-fn give_up(folder: &Path, mut lacking: u64) -> io::Result<()> {
-    for kept in (0..FILES).map(|number| file(folder, number)) {
-        let Ok(facts) = fs::metadata(&kept) else { continue };
-        fs::remove_file(&kept)?;
-        let file = kept.display();
+/// Deletes reserve files until `shortfall` bytes have been freed or no file remains.
+fn release(directory: &Path, mut shortfall: u64) -> io::Result<()> {
+    for path in (0..FILE_COUNT).map(|number| file(directory, number)) {
+        let Ok(metadata) = fs::metadata(&path) else { continue };
+        fs::remove_file(&path)?;
+        let file = path.display();
         tracing::warn!(%file, "disk is full; deleted a reserve file to make startup possible");
-        lacking = lacking.saturating_sub(facts.len());
-        if lacking == 0 {
+        shortfall = shortfall.saturating_sub(metadata.len());
+        if shortfall == 0 {
             break;
         }
     }
@@ -91,7 +91,7 @@ fn give_up(folder: &Path, mut lacking: u64) -> io::Result<()> {
 }
 
 /// Creates one reserve file, if the file system can allocate its space without writing it.
-fn keep(path: &Path, size: u64) {
+fn allocate(path: &Path, size: u64) {
     let Ok(file) = OpenOptions::new().write(true).create_new(true).open(path) else { return };
     if let Err(error) = fallocate(&file, FallocateFlags::empty(), 0, size) {
         tracing::debug!(%error, "failed to reserve space for starting on a full disk");
@@ -101,45 +101,52 @@ fn keep(path: &Path, size: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::{FILES, Step, TIGHT, file, give_up, needed, see_to, step};
+    use super::{
+        FILE_COUNT, ReserveAction, STARTUP_OVERHEAD, adjust, choose_action, file, release,
+        startup_bytes,
+    };
 
     #[test]
-    fn a_start_gives_room_up_only_where_there_is_none() {
-        assert_eq!(step(0, TIGHT.0), Step::GiveUp(TIGHT.0));
-        assert_eq!(step(10 << 20, 30 << 20), Step::GiveUp(20 << 20));
-        assert_eq!(step(100 << 20, TIGHT.0), Step::Nothing);
-        assert_eq!(step(512 << 20, TIGHT.0), Step::Keep(2 << 20));
-        assert_eq!(step(1 << 40, TIGHT.0), Step::Keep(8 << 20));
+    fn reserve_is_released_only_when_space_is_short() {
+        assert_eq!(
+            choose_action(0, STARTUP_OVERHEAD.0),
+            ReserveAction::Release(STARTUP_OVERHEAD.0)
+        );
+        assert_eq!(choose_action(10 << 20, 30 << 20), ReserveAction::Release(20 << 20));
+        assert_eq!(choose_action(100 << 20, STARTUP_OVERHEAD.0), ReserveAction::Nothing);
+        assert_eq!(choose_action(512 << 20, STARTUP_OVERHEAD.0), ReserveAction::Allocate(2 << 20));
+        assert_eq!(choose_action(1 << 40, STARTUP_OVERHEAD.0), ReserveAction::Allocate(8 << 20));
     }
 
     #[test]
-    fn a_start_gives_up_as_much_as_opening_the_tables_needs() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(needed(folder.path()), TIGHT.0);
-        std::fs::create_dir(folder.path().join("meta")).unwrap();
+    fn startup_releases_only_the_space_that_it_needs() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(startup_bytes(directory.path()), STARTUP_OVERHEAD.0);
+        std::fs::create_dir(directory.path().join("meta")).unwrap();
         for (name, bytes) in [("000004.log", 700), ("000007.log", 300), ("000005.sst", 50)] {
-            std::fs::write(folder.path().join("meta").join(name), vec![0; bytes]).unwrap();
+            std::fs::write(directory.path().join("meta").join(name), vec![0; bytes]).unwrap();
         }
-        for number in 0..FILES {
-            std::fs::write(file(folder.path(), number), [0; 600]).unwrap();
+        for number in 0..FILE_COUNT {
+            std::fs::write(file(directory.path(), number), [0; 600]).unwrap();
         }
-        let left = || (0..FILES).filter(|number| file(folder.path(), *number).exists()).count();
+        let left =
+            || (0..FILE_COUNT).filter(|number| file(directory.path(), *number).exists()).count();
 
-        assert_eq!(needed(folder.path()), TIGHT.0 + 1000);
-        give_up(folder.path(), 1000).unwrap();
-        assert_eq!(left(), FILES - 2);
-        give_up(folder.path(), u64::MAX).unwrap();
+        assert_eq!(startup_bytes(directory.path()), STARTUP_OVERHEAD.0 + 1000);
+        release(directory.path(), 1000).unwrap();
+        assert_eq!(left(), FILE_COUNT - 2);
+        release(directory.path(), u64::MAX).unwrap();
         assert_eq!(left(), 0);
     }
 
     #[test]
-    fn room_is_kept_once() {
-        let folder = tempfile::tempdir().unwrap();
-        see_to(folder.path()).unwrap();
-        let size = || std::fs::metadata(file(folder.path(), FILES - 1)).unwrap().len();
+    fn reserve_is_allocated_only_once() {
+        let directory = tempfile::tempdir().unwrap();
+        adjust(directory.path()).unwrap();
+        let size = || std::fs::metadata(file(directory.path(), FILE_COUNT - 1)).unwrap().len();
         let before = size();
 
-        see_to(folder.path()).unwrap();
+        adjust(directory.path()).unwrap();
 
         assert!(before >= 1 << 20);
         assert_eq!(size(), before);

@@ -21,35 +21,35 @@ use crate::catalog::{CatalogLimits, GcSettings};
 use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
-use crate::kv::{KvConfig, KvFront};
+use crate::kv::{KvConfig, KvFrontend};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
 use crate::replication::{HintLimits, RepairSettings, Timeouts};
 use crate::ring::PartitionCount;
-use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
+use crate::s3::{ConsolePorts, Health, S3Config, S3Frontend};
 use crate::store::{
     Batch, Disk, Durability, Family, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
     max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 use crate::types::{ByteCount, Zone};
 
-use super::addresses::addresses;
-use super::admin::control::Control;
-use super::admin::traffic::Traffic;
-use super::beginning::Begin;
+use super::addresses::resolve_addresses;
+use super::admin::control::AdminBackend;
+use super::admin::traffic::TrafficHistory;
 use super::certificates;
-use super::config::{Beginning, Config, Kept};
-use super::console::{self, Apis, Served};
+use super::config::{Config, GeneratedSettings, InitialResources};
+use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
-use super::layout_overrides::warn_of_changes;
-use super::memory::usual_block_cache;
+use super::layout_overrides::warn_about_overrides;
+use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
-use super::preflight::try_claims;
-use super::rejoin::{EmptyFolder, Outside, re_enter, recall};
+use super::preflight::check_ports_and_directory;
+use super::provisioning::ProvisioningTask;
+use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
 use super::secrets::Secrets;
 use super::sizes;
-use super::start::{Foundation, Node, NodeSettings, Seams};
-use super::vault::VaultKeeper;
+use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
+use super::vault::VaultClient;
 
 /// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
 const BYTES_PER_BODY: u64 = 2 << 20;
@@ -63,7 +63,7 @@ const STORED_SECRETS: &str = "stored secrets";
 const CONNECTIONS_MIN: usize = 16;
 /// The connection budget divided by this number is reserved for the admin port, regardless of
 /// client load.
-const PART_OF_OPERATORS: usize = 8;
+const ADMIN_CONNECTIONS_DIVISOR: usize = 8;
 
 static STARTED: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
@@ -73,15 +73,15 @@ static STARTED: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// The arguments of [`serve`].
-pub struct Start {
+pub struct ServeOptions {
     /// The configuration, with all generated values filled in.
     pub config: Config,
     /// Values that were generated for the configuration and must be saved in the data directory.
-    pub drawn: Option<Kept>,
+    pub drawn: Option<GeneratedSettings>,
     /// The interpretation of an empty data directory if the peers know this node as a member.
-    pub empty: EmptyFolder,
+    pub empty: EmptyDirectory,
     /// The root credential and the buckets to create once the cluster is serving.
-    pub beginning: Beginning,
+    pub beginning: InitialResources,
     /// The channel that is notified once the node is ready and those resources exist.
     pub ready: oneshot::Sender<()>,
     /// The executor for the node's tasks.
@@ -93,56 +93,59 @@ pub struct Start {
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
-pub async fn serve(start: Start) -> anyhow::Result<()> {
+pub async fn serve(start: ServeOptions) -> anyhow::Result<()> {
     start.config.check()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
-    let mut stop = Stop::watch()?;
+    let mut stop = StopSignals::watch()?;
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let running = tokio::select! {
         biased;
-        () = stop.asked() => {
+        () = stop.received() => {
             tracing::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(Running::start(start, hangups)) => running?,
+        running = Box::pin(RunningNode::start(start, hangups)) => running?,
     };
-    let told = running.until_told(&mut stop).await;
+    let result = running.wait_for_stop(&mut stop).await;
     running.stop().await;
-    told
+    result
 }
 
 /// A node that has started, with its listeners and its peer connections.
-struct Running {
+struct RunningNode {
     node: Arc<Node>,
     servers: Vec<Server>,
     transport: Arc<QuicTransport>,
     gossip: Arc<ChitchatGossip>,
 }
 
-impl Running {
-    async fn start(start: Start, hangups: Signal) -> anyhow::Result<Self> {
-        let Start { config, drawn, empty, beginning, ready, tasks } = start;
-        try_claims(&config)?;
-        let outside =
-            Outside { clock: Arc::new(OsClock::new()), entropy: Arc::new(OsEntropy::new()), tasks };
-        STARTED.set(i64::try_from(outside.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
+impl RunningNode {
+    async fn start(start: ServeOptions, hangups: Signal) -> anyhow::Result<Self> {
+        let ServeOptions { config, drawn, empty, beginning, ready, tasks } = start;
+        check_ports_and_directory(&config)?;
+        let environment = ProcessEnvironment {
+            clock: Arc::new(OsClock::new()),
+            entropy: Arc::new(OsEntropy::new()),
+            tasks,
+        };
+        STARTED.set(i64::try_from(environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secret = Secrets::of(&config, beginning.root.as_ref())?;
 
-        let former = recall(&config, &secret, &outside, empty).await?;
-        let connections = connections(&config)?;
-        let seams = open_seams(&config, outside).await?;
+        let former = find_former_member(&config, &secret, &environment, empty).await?;
+        let connection_limit = connection_limit(&config)?;
+        let seams = open_storage(&config, environment).await?;
         // This process now holds the lock on the data directory.
         drawn.map_or(Ok(()), |drawn| drawn.keep(&config.node.data_dir))?;
         if let Some(member) = former {
-            re_enter(&seams, &config.node.name, member).await?;
+            adopt_identity(&seams, &config.node.name, member).await?;
         }
         let certificate = certificates::open(&config)?;
         let mut foundation =
-            Foundation::lay(seams.clone()).await.context("cannot start the node")?;
+            StoredState::lay(seams.clone()).await.context("cannot start the node")?;
         foundation.previous_secret = secret.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
-        warn_of_changes(&config.node, &foundation);
-        let (transport, gossip) = join(&config, &secret, &foundation).await?;
+        warn_about_overrides(&config.node, &foundation);
+        let (transport, gossip) = join_gossip(&config, &secret, &foundation).await?;
         let node = Node::start(
             settings(&config, &secret),
             foundation,
@@ -151,25 +154,28 @@ impl Running {
         )
         .await
         .context("cannot start the node")?;
-        if let Some(keeper) = VaultKeeper::of(&config.vault, &node)? {
-            node.workers.start([keeper.watcher()]);
-            node.catalog.rely_on_keeper(keeper);
+        if let Some(vault) = VaultClient::of(&config.vault, &node)? {
+            node.workers.start([vault.watcher()]);
+            node.catalog.rely_on_keeper(vault);
         }
-        let control = control(&config, &node, secret, Discovery::start(&config, &node, &gossip))?;
-        let servers = listen(&config, &control, certificate.as_ref(), connections).await?;
+        let admin_backend =
+            admin_backend(&config, &node, secret, Discovery::start(&config, &node, &gossip))?;
+        let servers =
+            listen(&config, &admin_backend, certificate.as_ref(), connection_limit).await?;
         if let Some(certificate) = certificate.clone() {
             // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
         }
-        let begin = Begin {
+        let begin = ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
-            wanted: beginning,
+            resources: beginning,
             ready,
         };
-        seams.tasks.spawn("beginning", control.begin(begin).boxed()).detach();
-        let doors = (Arc::clone(&seams.clock), Arc::clone(&seams.tasks));
-        let renewing = certificates::follow(config, certificate, hangups, doors);
+        seams.tasks.spawn("beginning", admin_backend.provision(begin).boxed()).detach();
+        let clock_and_tasks = (Arc::clone(&seams.clock), Arc::clone(&seams.tasks));
+        let renewing =
+            certificates::watch_for_renewal(config, certificate, hangups, clock_and_tasks);
         seams.tasks.spawn("certificate", renewing.boxed()).detach();
         let site = node.coordinator.site();
         tracing::info!(node = %site.node, boot = site.boot, "node started");
@@ -177,11 +183,11 @@ impl Running {
     }
 
     /// Waits until the process receives a stop signal or a fatal fault occurs.
-    async fn until_told(&self, stop: &mut Stop) -> anyhow::Result<()> {
+    async fn wait_for_stop(&self, stop: &mut StopSignals) -> anyhow::Result<()> {
         let (mut verdict, mut ended) = (self.node.membership.verdict(), self.gossip.ended());
         tokio::select! {
             biased;
-            () = stop.asked() => Ok(()),
+            () = stop.received() => Ok(()),
             Ok(reason) = verdict.wait_for(Option::is_some) => {
                 bail!("{}", reason.clone().unwrap_or_default())
             }
@@ -203,12 +209,12 @@ impl Running {
 }
 
 /// The signals that request a graceful shutdown.
-struct Stop {
+struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Stop {
+impl StopSignals {
     fn watch() -> anyhow::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())
@@ -218,7 +224,7 @@ impl Stop {
         })
     }
 
-    async fn asked(&mut self) {
+    async fn received(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
@@ -228,42 +234,50 @@ impl Stop {
 
 /// Returns the total connection limit for all HTTP listeners. The limit leaves enough file
 /// descriptors for the node's own files.
-fn connections(config: &Config) -> anyhow::Result<usize> {
-    let (files, tcp_with_peers) = (raise_descriptor_limit(), pipes(config));
-    let connections = max_connections_for_limit(files).saturating_sub(tcp_with_peers);
-    tracing::info!(files, connections, tcp_with_peers, "computed the file and connection limits");
+fn connection_limit(config: &Config) -> anyhow::Result<usize> {
+    let (files, tcp_with_peers) = (raise_descriptor_limit(), bulk_connection_limit(config));
+    let connection_limit = max_connections_for_limit(files).saturating_sub(tcp_with_peers);
+    tracing::info!(
+        files,
+        connection_limit,
+        tcp_with_peers,
+        "computed the file and connection limits"
+    );
     ensure!(
-        connections >= CONNECTIONS_MIN,
+        connection_limit >= CONNECTIONS_MIN,
         "the open-file limit of {files} is too low: raise it with LimitNOFILE in the systemd \
          unit, or with ulimit -n"
     );
-    Ok(connections)
+    Ok(connection_limit)
 }
 
 /// Returns the maximum number of bulk TCP connections with peers.
-fn pipes(config: &Config) -> usize {
+fn bulk_connection_limit(config: &Config) -> usize {
     if config.has_pipes() { max_peer_connections(raise_descriptor_limit()) } else { 0 }
 }
 
-async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> {
-    let Outside { clock, entropy, tasks } = outside;
-    let folder = config.node.data_dir.clone();
+async fn open_storage(
+    config: &Config,
+    environment: ProcessEnvironment,
+) -> anyhow::Result<NodeEnvironment> {
+    let ProcessEnvironment { clock, entropy, tasks } = environment;
+    let directory = config.node.data_dir.clone();
     let options = MetaOptions {
-        block_cache: config.store.block_cache.unwrap_or_else(usual_block_cache),
+        block_cache: config.store.block_cache.unwrap_or_else(default_block_cache),
         write_buffers: config.store.write_buffers,
     };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
-        super::reserve::see_to(&folder)
-            .with_context(|| format!("cannot use the data directory '{}'", folder.display()))?;
-        let disk = OsDisk::open(&folder)?;
-        let segments = OsDisk::open(&folder.join("segments"))?;
+        super::reserve::adjust(&directory)
+            .with_context(|| format!("cannot use the data directory '{}'", directory.display()))?;
+        let disk = OsDisk::open(&directory)?;
+        let segments = OsDisk::open(&directory.join("segments"))?;
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let options = MetaOptions { write_buffers, ..options };
-        let meta = RocksMeta::open(&folder.join("meta"), options)?;
+        let meta = RocksMeta::open(&directory.join("meta"), options)?;
         Ok((disk, segments, meta))
     });
     let (disk, segments, meta) = opened.await.context("the node is stopping")??;
-    Ok(Seams {
+    Ok(NodeEnvironment {
         clock,
         entropy,
         tasks,
@@ -275,20 +289,20 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
 }
 
 /// Returns the address that this node advertised in its previous run.
-fn told_before(meta: &dyn MetaStore) -> Option<SocketAddr> {
+fn previous_address(meta: &dyn MetaStore) -> Option<SocketAddr> {
     let stored = meta.get(Family::Local, ADVERTISED).ok().flatten()?;
     std::str::from_utf8(&stored).ok()?.parse().ok()
 }
 
 /// Binds the peer port and starts gossip on it.
-async fn join(
+async fn join_gossip(
     config: &Config,
     secret: &Secrets,
-    foundation: &Foundation,
+    foundation: &StoredState,
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
     let seams = &foundation.seams;
     let identity = secret.identity(foundation.identity.node)?;
-    let limits = QuicLimits { pipes: pipes(config), ..QuicLimits::default() };
+    let limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
     let transport = QuicTransport::bind(
         QuicConfig { listen: config.peer.listen, identity, limits },
         Arc::clone(&seams.clock),
@@ -296,8 +310,8 @@ async fn join(
         Arc::clone(&seams.tasks),
         Arc::clone(&foundation.site) as Arc<dyn crate::net::FrameMetadata>,
     )?;
-    let before = told_before(&*seams.meta);
-    let (advertise, found) = addresses(config, before).await?;
+    let before = previous_address(&*seams.meta);
+    let (advertise, found) = resolve_addresses(config, before).await?;
     if before != Some(advertise) {
         let (meta, mut batch) = (Arc::clone(&seams.meta), Batch::new());
         batch.put(Family::Local, ADVERTISED, advertise.to_string().into_bytes());
@@ -341,7 +355,7 @@ fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
         zone: Zone::new(config.node.zone.clone()),
         capacity: config.node.capacity,
         capacity_is_limit: config.node.capacity_is_limit,
-        disks: super::disks::folders(&config.node),
+        disks: super::disks::disk_directories(&config.node),
         secret: secret.current.derive(STORED_SECRETS),
         limits: CatalogLimits {
             inline_max: config.store.inline_max,
@@ -372,65 +386,69 @@ fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
 }
 
 /// Creates the backend of the admin API.
-fn control(
+fn admin_backend(
     config: &Config,
     node: &Arc<Node>,
     secrets: Secrets,
     peers: Arc<PeerReadiness>,
-) -> anyhow::Result<Arc<Control>> {
+) -> anyhow::Result<Arc<AdminBackend>> {
     let others =
         config.cluster.peers.iter().filter(|peer| Some(*peer) != config.peer.advertise.as_ref());
-    Ok(Arc::new(Control {
+    Ok(Arc::new(AdminBackend {
         node: Arc::clone(node),
         partitions: PartitionCount::new(config.cluster.partitions)?,
         default_level: config.s3.default_level,
-        others: others.count(),
-        has_begun: AtomicBool::new(false),
+        other_peer_count: others.count(),
+        is_provisioned: AtomicBool::new(false),
         started: node.seams.clock.monotonic(),
-        traffic: Traffic::of(node),
+        traffic: TrafficHistory::start(node),
         secrets,
         peers,
     }))
 }
 
 /// Starts all HTTP listeners. The HTTPS listeners use `certificate`, and all listeners share a
-/// budget of `connections`.
+/// budget of `connection_limit`.
 async fn listen(
     config: &Config,
-    control: &Arc<Control>,
+    admin_backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
-    connections: usize,
+    connection_limit: usize,
 ) -> anyhow::Result<Vec<Server>> {
-    let seams = &control.node.seams;
+    let seams = &admin_backend.node.seams;
     let (clock, tasks) = (Arc::clone(&seams.clock), Arc::clone(&seams.tasks));
     let limits = Limits {
         connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
         requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
         ..Limits::default()
     };
-    let of_operators = connections / PART_OF_OPERATORS;
-    let of_clients = Arc::new(Semaphore::new(connections - of_operators));
-    let environment = Environment { clock, tasks, connections: of_clients };
-    let mut ports = Ports { environment, limits, servers: Vec::new() };
-    let health = Arc::clone(control) as Arc<dyn Health>;
-    let s3 = open_clients_ports(&mut ports, config, (&control.node, health), certificate).await?;
+    let admin_connections = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
+    let client_connections = Arc::new(Semaphore::new(connection_limit - admin_connections));
+    let environment = Environment { clock, tasks, connections: client_connections };
+    let mut ports = HttpListeners { environment, limits, servers: Vec::new() };
+    let health = Arc::clone(admin_backend) as Arc<dyn Health>;
+    let s3 =
+        open_client_ports(&mut ports, config, (&admin_backend.node, health), certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
-    let admin =
-        router(routes(Arc::clone(control) as Arc<_>, control.secrets.admin_token(token.reveal())));
-    let apis = Apis { admin: Api::new(admin), admin_token: token.reveal(), s3 };
-    let Served { with_admin, alone } = console::served(config, &control.node, apis);
+    let admin = router(routes(
+        Arc::clone(admin_backend) as Arc<_>,
+        admin_backend.secrets.admin_token(token.reveal()),
+    ));
+    let apis = ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3 };
+    let ConsoleHandlers { with_admin, console_only: alone } =
+        console::handlers(config, &admin_backend.node, apis);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
         ports.open("console.tls", address, Some(tls.clone()), move |it| alone.call(it)).await?;
     }
-    ports.environment.connections = Arc::new(Semaphore::new(of_operators));
+    ports.environment.connections = Arc::new(Semaphore::new(admin_connections));
     ports.open("admin", config.admin.listen, None, move |it| with_admin.call(it)).await?;
     Ok(ports.servers)
 }
 
 /// Starts the listeners of the S3 and key-value APIs, and returns the S3 handler for the console to
 /// call.
-async fn open_clients_ports(
-    ports: &mut Ports,
+async fn open_client_ports(
+    ports: &mut HttpListeners,
     config: &Config,
     (node, health): (&Arc<Node>, Arc<dyn Health>),
     certificate: Option<&Tls>,
@@ -441,7 +459,7 @@ async fn open_clients_ports(
         own: Arc::clone(&node.seams.clock),
         peers: Arc::clone(&node.coordinator.site().clocks),
     });
-    let front = S3Front::new(
+    let frontend = S3Frontend::new(
         node.catalog.clone(),
         S3Config {
             region: config.s3.region.clone(),
@@ -456,14 +474,14 @@ async fn open_clients_ports(
         },
     );
     let s3 = proxies.unveil(move |request| {
-        let front = front.clone();
-        async move { front.handle(request).await }
+        let frontend = frontend.clone();
+        async move { frontend.handle(request).await }
     });
     ports.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
         ports.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
     }
-    let front = KvFront::new(
+    let frontend = KvFrontend::new(
         node.catalog.clone(),
         KvConfig {
             region: config.s3.region.clone(),
@@ -473,8 +491,8 @@ async fn open_clients_ports(
         },
     );
     let kv = proxies.unveil(move |request| {
-        let front = front.clone();
-        async move { front.handle(request).await }
+        let frontend = frontend.clone();
+        async move { frontend.handle(request).await }
     });
     ports.open("kv", config.kv.listen, None, kv.clone()).await?;
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {
@@ -484,13 +502,13 @@ async fn open_clients_ports(
 }
 
 /// The HTTP listeners of a node.
-struct Ports {
+struct HttpListeners {
     environment: Environment,
     limits: Limits,
     servers: Vec<Server>,
 }
 
-impl Ports {
+impl HttpListeners {
     /// Binds a listener and starts serving `service` on it.
     async fn open<S, F>(
         &mut self,

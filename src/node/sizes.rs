@@ -18,29 +18,29 @@ use crate::types::ByteCount;
 
 /// A segment is limited to the disk size divided by this number, but not to less than
 /// [`SEGMENT_MIN`].
-const SEGMENT_PART: u64 = 64;
+const SEGMENT_DIVISOR: u64 = 64;
 const SEGMENT_MIN: ByteCount = ByteCount::mib(1);
 
 /// The write buffers are limited to the disk size divided by this number, but not to less than
 /// [`BUFFERS_MIN`].
-const BUFFERS_PART: u64 = 32;
+const BUFFERS_DIVISOR: u64 = 32;
 const BUFFERS_MIN: ByteCount = ByteCount::mib(4);
 
 /// Returns the segment size for a disk of `total` bytes.
 pub(super) fn segment_size(configured: ByteCount, total: u64) -> ByteCount {
-    fitted(configured, total / SEGMENT_PART, SEGMENT_MIN)
+    fit_to_disk(configured, total / SEGMENT_DIVISOR, SEGMENT_MIN)
 }
 
 /// Returns the total size of the RocksDB write buffers for a disk of `total` bytes.
 pub(super) fn write_buffers(configured: ByteCount, total: u64) -> ByteCount {
-    fitted(configured, total / BUFFERS_PART, BUFFERS_MIN)
+    fit_to_disk(configured, total / BUFFERS_DIVISOR, BUFFERS_MIN)
 }
 
-fn fitted(configured: ByteCount, part: u64, least: ByteCount) -> ByteCount {
-    match part {
+fn fit_to_disk(configured: ByteCount, limit: u64, minimum: ByteCount) -> ByteCount {
+    match limit {
         // The file system does not report its size.
         0 => configured,
-        _ => configured.min(ByteCount(part).max(least)),
+        _ => configured.min(ByteCount(limit).max(minimum)),
     }
 }
 
@@ -50,12 +50,12 @@ mod tests {
     use crate::types::ByteCount;
 
     #[test]
-    fn on_a_small_disk_clients_leave_a_part_of_it_and_on_a_large_one_the_usual_room() {
-        let usual = (ByteCount::mib(256), ByteCount::mib(32));
+    fn headroom_stays_below_a_tenth_of_the_disk() {
+        let defaults = (ByteCount::mib(256), ByteCount::mib(32));
         let cases = [(256, 4, 8), (1 << 10, 16, 32), (10 << 10, 160, 32), (10 << 20, 256, 32)];
         for (disk, segment, buffers) in cases {
             let total = ByteCount::mib(disk).0;
-            let sizes = (segment_size(usual.0, total), write_buffers(usual.1, total));
+            let sizes = (segment_size(defaults.0, total), write_buffers(defaults.1, total));
 
             assert_eq!(sizes, (ByteCount::mib(segment), ByteCount::mib(buffers)));
             assert!(2 * (sizes.0.0 + sizes.1.0) < total / 10);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_as_configured_where_they_are_small_or_the_disk_is_not_known() {
+    fn configured_sizes_apply_if_small_or_if_the_disk_size_is_unknown() {
         let tiny = ByteCount::kib(8);
 
         assert_eq!(segment_size(tiny, 1 << 20), tiny);

@@ -34,12 +34,12 @@ use crate::store::{
 use crate::topology::{LayoutRow, Topology};
 use crate::types::{ByteCount, Zone};
 
-use super::handler::Switchboard;
-use super::peers::KnownPeers;
+use super::handler::RpcDispatcher;
+use super::peers::GossipPeerView;
 use super::sizes;
 
 /// The default replication factor of a bucket.
-pub(super) const COPIES: usize = 3;
+pub(super) const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
 /// The settings of a node, derived from its configuration.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ impl NodeSettings {
 
 /// The injected dependencies that a node needs before it has an identity.
 #[derive(Clone)]
-pub struct Seams {
+pub struct NodeEnvironment {
     /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
     /// The source of randomness.
@@ -127,9 +127,9 @@ pub enum StartError {
 }
 
 /// The identity and the stored state of a node, loaded before the node contacts any peer.
-pub struct Foundation {
+pub struct StoredState {
     /// The injected dependencies.
-    pub seams: Seams,
+    pub seams: NodeEnvironment,
     /// The node's identity, with the boot count already incremented for this start.
     pub identity: Identity,
     /// The node context: the HLC, the writer identities, and the state that is sent in frame
@@ -143,14 +143,14 @@ pub struct Foundation {
     pub(super) previous_secret: Option<[u8; 32]>,
 }
 
-impl Foundation {
+impl StoredState {
     /// Reads or creates the node's identity, durably increments its boot count, and loads the
     /// stored layout.
     ///
     /// # Errors
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
     /// than the peers remember.
-    pub async fn lay(seams: Seams) -> Result<Self, StartError> {
+    pub async fn lay(seams: NodeEnvironment) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&seams.disk), Arc::clone(&seams.entropy));
         let identity = blocking(&seams.tasks, move || Identity::start(&disk, &*entropy))
             .await
@@ -198,7 +198,7 @@ pub struct Node {
     /// Membership changes and rebalancing.
     pub topology: Topology,
     /// The injected dependencies.
-    pub seams: Seams,
+    pub seams: NodeEnvironment,
     /// The settings that the node was started with.
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
@@ -217,35 +217,35 @@ impl Node {
     /// Returns a [`StartError`] if the on-disk state cannot be recovered.
     pub async fn start(
         settings: NodeSettings,
-        foundation: Foundation,
+        foundation: StoredState,
         transport: Arc<dyn Transport>,
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
-        let copies = OwnCopies::open(&settings, &foundation).await?;
-        let Foundation { seams, identity, holder, memory, .. } = foundation;
-        let peers = KnownPeers::follow(
+        let storage = LocalStorage::open(&settings, &foundation).await?;
+        let StoredState { seams, identity, holder, memory, .. } = foundation;
+        let peers = GossipPeerView::follow(
             (Arc::clone(&gossip), Arc::clone(&memory.book)),
             Arc::clone(&transport),
             Arc::clone(&seams.clock),
             &seams.tasks,
         );
         let coordinator = Coordinator::new(CoordinatorParts {
-            replica: copies.replica,
-            kept: copies.kept,
+            replica: storage.replica,
+            kept: storage.hint_ledger,
             layout: Arc::clone(&holder),
             transport: Arc::clone(&transport),
             peers: peers as Arc<dyn PeerView>,
             patience: settings.patience,
         });
-        let blobs = settings.blobs(&coordinator, copies.segments, copies.extents);
+        let blobs = settings.blobs(&coordinator, storage.segments, storage.extents);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));
         let stale_max = settings.auth_stale_max;
-        let directory = Registry::new(coordinator.clone(), copies.directory, contents, stale_max)?;
+        let directory = Registry::new(coordinator.clone(), storage.directory, contents, stale_max)?;
         let catalog = Catalog::new(CatalogParts {
             coordinator: coordinator.clone(),
             directory: directory.clone(),
             blobs: blobs.clone(),
-            heads: copies.heads,
+            heads: storage.object_hook,
             classes: StorageClasses::new(Arc::clone(&gossip)),
             limits: settings.limits,
         });
@@ -284,15 +284,15 @@ impl Node {
             settings,
             certificate: OnceLock::new(),
         });
-        node.warn_of_capacity();
-        node.look_at_disks();
-        transport.serve(Arc::new(node.switchboard()));
-        node.begin_to_speak();
+        node.warn_if_capacity_exceeds_disks();
+        node.refresh_disk_state();
+        transport.serve(Arc::new(node.rpc_dispatcher()));
+        node.publish_and_start_tasks();
         Ok(node)
     }
 
-    fn switchboard(&self) -> Switchboard {
-        Switchboard {
+    fn rpc_dispatcher(&self) -> RpcDispatcher {
+        RpcDispatcher {
             membership: Arc::clone(&self.membership),
             coordinator: self.coordinator.clone(),
             blobs: self.blobs.clone(),
@@ -305,7 +305,7 @@ impl Node {
     }
 
     /// Publishes this node's state through gossip and starts its background tasks.
-    fn begin_to_speak(self: &Arc<Self>) {
+    fn publish_and_start_tasks(self: &Arc<Self>) {
         let gossip = self.membership.gossip();
         let gib = u32::try_from(self.settings.capacity.0.div_ceil(1 << 30)).unwrap_or(u32::MAX);
         if let Some(layout) = self.membership.holder().current() {
@@ -336,13 +336,15 @@ impl Node {
         let membership = Arc::clone(&self.membership);
         tasks.spawn("follow layout", membership.follow_layout().boxed()).detach();
         tasks.spawn("layout version", Arc::clone(self).follow_version().boxed()).detach();
-        tasks.spawn("trust in the folder", Arc::clone(self).judge_votes().boxed()).detach();
+        tasks
+            .spawn("trust in the folder", Arc::clone(self).follow_directory_confirmation().boxed())
+            .detach();
         self.start_workers();
     }
 
     /// Enables voting once the peers confirm that the data directory is current, and disables
     /// voting if the directory turns out to be rolled back.
-    async fn judge_votes(self: Arc<Self>) {
+    async fn follow_directory_confirmation(self: Arc<Self>) {
         let (mut confirmed, mut verdict) = (self.membership.confirmed(), self.membership.verdict());
         let standings = Arc::clone(self.coordinator.replica().standings());
         drop(self);
@@ -380,18 +382,18 @@ impl Node {
 
 /// The node's local storage with its guards and write hooks, which is opened before the node knows
 /// any peer.
-struct OwnCopies {
+struct LocalStorage {
     replica: Arc<Replica>,
     segments: Disks,
     directory: Arc<RegistryCache>,
-    heads: Arc<CatalogWriteHook>,
+    object_hook: Arc<CatalogWriteHook>,
     extents: Arc<ExtentWriteHook>,
-    kept: Arc<HintLedger>,
+    hint_ledger: Arc<HintLedger>,
 }
 
-impl OwnCopies {
-    async fn open(settings: &NodeSettings, foundation: &Foundation) -> Result<Self, StartError> {
-        let Foundation { seams, identity, site, holder, .. } = foundation;
+impl LocalStorage {
+    async fn open(settings: &NodeSettings, foundation: &StoredState) -> Result<Self, StartError> {
+        let StoredState { seams, identity, site, holder, .. } = foundation;
         let (meta, tasks) = (Arc::clone(&seams.meta), Arc::clone(&seams.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         let segments = open_segments(settings, seams, identity).await?;
@@ -401,11 +403,12 @@ impl OwnCopies {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
         }
         let directory = RegistryCache::open(&rows, secrets)?;
-        let heads = CatalogWriteHook::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
+        let object_hook =
+            CatalogWriteHook::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
         let extents = ExtentWriteHook::open(segments.clone(), rows.clone())?;
-        let kept = HintLedger::new(Arc::clone(site), settings.hints);
-        let mut companions = heads.by_table();
-        companions.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
+        let hint_ledger = HintLedger::new(Arc::clone(site), settings.hints);
+        let mut write_hooks = object_hook.by_table();
+        write_hooks.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables().with::<LayoutRow>(),
@@ -416,13 +419,13 @@ impl OwnCopies {
                 InlineSpaceGuard::beside(&segments),
                 // This guard must be last, because it counts the writes that the other guards
                 // accepted.
-                Arc::clone(&kept) as Arc<dyn Guard>,
+                Arc::clone(&hint_ledger) as Arc<dyn Guard>,
             ],
-            companions,
+            companions: write_hooks,
             watchers: directory.watchers(),
             standings,
         });
-        Ok(Self { replica, segments, directory, heads, extents, kept })
+        Ok(Self { replica, segments, directory, object_hook, extents, hint_ledger })
     }
 }
 
@@ -433,19 +436,23 @@ impl OwnCopies {
 /// deleted buckets, because their tombstones are still stored on all of their replicas.
 fn copies_in_use(directory: Registry) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
     Box::new(move || {
-        let living = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
-        let unheard = directory.unready().map(|_| 1);
-        let ever = directory.copies_ever().into_iter().map(usize::from).max();
+        let smallest_live = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
+        let unknown = directory.unready().map(|_| 1);
+        let largest_ever = directory.copies_ever().into_iter().map(usize::from).max();
         ReplicationFactorRange {
-            least: living.into_iter().chain(unheard).fold(COPIES, usize::min),
-            most: ever.map_or(COPIES, |most| most.max(COPIES)),
+            least: smallest_live
+                .into_iter()
+                .chain(unknown)
+                .fold(DEFAULT_REPLICATION_FACTOR, usize::min),
+            most: largest_ever
+                .map_or(DEFAULT_REPLICATION_FACTOR, |most| most.max(DEFAULT_REPLICATION_FACTOR)),
         }
     })
 }
 
 async fn open_segments(
     settings: &NodeSettings,
-    seams: &Seams,
+    seams: &NodeEnvironment,
     identity: &Identity,
 ) -> Result<Disks, StartError> {
     let configured = settings.segment_size;

@@ -8,14 +8,14 @@ use futures_util::FutureExt;
 
 use crate::env::{NextStep, Step, Worker, blocking};
 
-use super::figures;
+use super::metrics;
 use super::start::Node;
 
 /// Interval between checkpoints of the segment index. It bounds the recovery time after a crash.
-const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Interval at which this node publishes its disk usage and updates its metrics.
-const FACTS_EVERY: Duration = Duration::from_secs(10);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Starts every background worker. The workers run for as long as the node exists.
@@ -33,28 +33,33 @@ impl Node {
         self.workers.start(self.topology.workers());
         self.workers.start([self.membership.worker(), self.checkpointer()]);
         self.workers.start([self.quorum_watcher()]);
-        self.workers.start([self.rebuilder(), self.voter(), self.disk_watcher(), self.teller()]);
+        self.workers.start([
+            self.rebuild_worker(),
+            self.vote_recovery_worker(),
+            self.disk_watcher(),
+            self.stats_publisher(),
+        ]);
     }
 
     fn checkpointer(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
-                let done = node.upgrade()?.blobs.segments().checkpoint().await;
-                if let Err(error) = &done {
+                let result = node.upgrade()?.blobs.segments().checkpoint().await;
+                if let Err(error) = &result {
                     tracing::error!(%error, "failed to checkpoint the segments");
                 }
-                Some(NextStep::after(CHECKPOINT_EVERY).telling(&done))
+                Some(NextStep::after(CHECKPOINT_INTERVAL).telling(&result))
             }
             .boxed()
         };
-        Worker::new("checkpoint", NextStep::after(CHECKPOINT_EVERY), Arc::downgrade(self), step)
+        Worker::new("checkpoint", NextStep::after(CHECKPOINT_INTERVAL), Arc::downgrade(self), step)
     }
 
-    fn teller(self: &Arc<Self>) -> Worker {
+    fn stats_publisher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
                 node.upgrade()?.publish_facts().await;
-                Some(NextStep::after(FACTS_EVERY))
+                Some(NextStep::after(PUBLISH_INTERVAL))
             }
             .boxed()
         };
@@ -62,12 +67,12 @@ impl Node {
     }
 
     async fn publish_facts(&self) {
-        self.show_moves();
+        self.update_rebalance_metrics();
         let disks = self.blobs.segments().clone();
         if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disks.space()).await {
             let gossip = self.membership.gossip();
             let (segments, meta) = (self.blobs.segments().figures(), self.seams.meta.figures());
-            figures::show(&meta, &segments, space, &self.peers());
+            metrics::update_resources(&meta, &segments, space, &self.peers());
             let used = segments.bytes.saturating_add(meta.disk_bytes);
             gossip.publish("used", used.to_string());
             gossip.publish("free", space.free.to_string());
@@ -75,11 +80,11 @@ impl Node {
     }
 
     /// Updates the metrics of the running plan.
-    fn show_moves(&self) {
+    fn update_rebalance_metrics(&self) {
         if let Some(layout) = self.membership.holder().current() {
             let (left, own) =
                 (self.topology.partitions_left(&layout), self.topology.own_progress(&layout));
-            figures::show_moves(layout.version().0, left, &own);
+            metrics::update_rebalance(layout.version().0, left, &own);
         }
     }
 }

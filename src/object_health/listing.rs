@@ -132,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cursor_survives_its_text_form(
+        fn cursor_round_trips_through_text(
             bucket in "[a-z0-9.-]{3,20}", shard: u16, is_noncurrent: bool, from: Vec<u8>,
         ) {
             let position = ShardCursor { is_noncurrent, from: from.into() };

@@ -85,7 +85,7 @@ impl ObjectMonitor {
         &*self.catalog.coordinator().site().clock
     }
 
-    pub(super) fn me(&self) -> NodeId {
+    pub(super) fn local_node(&self) -> NodeId {
         self.catalog.coordinator().site().node
     }
 
@@ -93,14 +93,16 @@ impl ObjectMonitor {
     pub(super) fn down_members(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let peers = self.catalog.coordinator().peers();
         let members = layout.members().iter().map(|member| member.node);
-        members.filter(|node| *node != self.me() && peers.liveness(*node) != Liveness::Up).collect()
+        members
+            .filter(|node| *node != self.local_node() && peers.liveness(*node) != Liveness::Up)
+            .collect()
     }
 
     /// Returns the other members that are up, in layout order.
     pub(super) fn live_peers(&self, layout: &Layout) -> Vec<NodeId> {
         let down = self.down_members(layout);
         let members = layout.members().iter().map(|member| member.node);
-        members.filter(|node| *node != self.me() && !down.contains(node)).collect()
+        members.filter(|node| *node != self.local_node() && !down.contains(node)).collect()
     }
 
     /// Gathers the counts and loss records of all members that are up. In a small cluster, the scan

@@ -142,8 +142,8 @@ impl ScanState {
     }
 
     /// Returns whether a scan should start. After a scan that found problems, the pause is at least
-    /// `least_pause`.
-    fn is_due(&self, conditions: &Conditions, least_pause: Duration, now: Monotonic) -> bool {
+    /// `min_pause`.
+    fn is_due(&self, conditions: &Conditions, min_pause: Duration, now: Monotonic) -> bool {
         let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
             return true;
         };
@@ -151,7 +151,7 @@ impl ScanState {
             self.down.is_empty() && self.result.is_clean() && self.evidence == Evidence::None;
         let pause = match is_stable {
             true => ROUTINE_PAUSE.max(last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR)),
-            false => least_pause.max(last.duration.saturating_mul(PAUSE_FACTOR)),
+            false => min_pause.max(last.duration.saturating_mul(PAUSE_FACTOR)),
         };
         now.since(last.ended) >= pause
     }
@@ -172,9 +172,8 @@ impl Scanner {
         let request = self.monitor.state.lock().requests;
         let Ok(layout) = self.monitor.catalog.coordinator().layout() else { return next };
         self.publish_unfetchable();
-        let least_pause =
-            if request > *self.monitor.served.borrow() { Duration::ZERO } else { TICK };
-        if !self.monitor.scan_if_due(&layout, least_pause).await {
+        let min_pause = if request > *self.monitor.served.borrow() { Duration::ZERO } else { TICK };
+        if !self.monitor.scan_if_due(&layout, min_pause).await {
             return NextStep::now();
         }
         self.monitor.served.send_replace(request);
@@ -201,7 +200,7 @@ impl Scanner {
             return Ok(());
         }
         let peers = monitor.live_peers(layout);
-        let following = peers.iter().filter(|peer| **peer > monitor.me()).min();
+        let following = peers.iter().filter(|peer| **peer > monitor.local_node()).min();
         let Some(&receiver) = following.or(peers.iter().min()) else { return Ok(()) };
         let now = monitor.clock().monotonic();
         let is_current = self.forwarded.as_ref().is_some_and(|(sent, to, at)| {
@@ -229,13 +228,14 @@ impl ObjectMonitor {
             let is_set = |name: &str| peer.facts.get(name).is_some_and(|value| !value.is_empty());
             (peer.node, peer.boot, [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT].map(is_set))
         });
-        let course = layout.course();
-        let plan = (course.history.last().map(|commit| commit.version), course.goal.is_some());
+        let rebalance = layout.course();
+        let plan =
+            (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some());
         Conditions { plan, nodes: nodes.collect() }
     }
 
     /// Runs a scan if one is due. Returns false if it was aborted because a node went down or returned.
-    async fn scan_if_due(&self, layout: &Layout, least_pause: Duration) -> bool {
+    async fn scan_if_due(&self, layout: &Layout, min_pause: Duration) -> bool {
         if self.catalog.directory().unready().is_some() {
             return true;
         }
@@ -244,7 +244,7 @@ impl ObjectMonitor {
         let generation = {
             let mut state = self.state.lock();
             state.set_down(&down);
-            if !state.is_due(&conditions, least_pause, started) {
+            if !state.is_due(&conditions, min_pause, started) {
                 return true;
             }
             // The last result stays visible during the scan, but it no longer describes every object.
@@ -258,7 +258,7 @@ impl ObjectMonitor {
                 let nodes = ReplicaSet::of(layout, layout.partition_of(&routing));
                 let members = layout.members().iter().map(|member| &member.node);
                 let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
-                if scanner == Some(&self.me())
+                if scanner == Some(&self.local_node())
                     && !self.scan_shard(&bucket, (shard, &routing), generation).await
                 {
                     return false;

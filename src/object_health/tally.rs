@@ -138,10 +138,10 @@ mod tests {
     }
 
     #[test]
-    fn only_lost_objects_outlive_a_change_of_the_nodes_that_are_down() {
-        let kept = tally(0, 5, 3).only_lost();
+    fn only_lost_counts_survive_a_liveness_change() {
+        let remaining = tally(0, 5, 3).only_lost();
 
-        assert_eq!((kept.degraded, kept.unreadable(), kept.lost()), (0, 0, 3));
-        assert!(kept.is_partial);
+        assert_eq!((remaining.degraded, remaining.unreadable(), remaining.lost()), (0, 0, 3));
+        assert!(remaining.is_partial);
     }
 }

@@ -18,13 +18,13 @@ use super::reply::RequestIds;
 use super::request::Request;
 
 /// State shared by all requests of the frontend.
-pub(crate) struct Shared {
+pub(crate) struct FrontendState {
     /// The catalog of buckets and objects.
     pub(crate) catalog: Catalog,
     /// The region that the cluster reports to clients.
     pub(crate) region: String,
     /// Whether signatures for any region are accepted.
-    pub(crate) takes_any_region: bool,
+    pub(crate) accepts_any_region: bool,
     /// Domain suffixes for virtual-hosted-style requests.
     pub(crate) root_domains: Vec<String>,
     /// The source of node and cluster health.
@@ -45,7 +45,7 @@ pub(crate) struct Shared {
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Call {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<FrontendState>,
     /// The parsed request line and headers.
     pub(crate) request: Arc<Request>,
     /// The sender of the request.
@@ -56,7 +56,7 @@ pub(crate) struct Call {
     pub(crate) ids: Arc<RequestIds>,
     /// The upload permit, which is held until the response is complete.
     #[expect(dead_code, reason = "the permit is held only to be released on drop")]
-    pub(crate) share: Option<Arc<BodyPermit>>,
+    pub(crate) permit: Option<Arc<BodyPermit>>,
 }
 
 impl Call {

@@ -216,7 +216,7 @@ impl S3Error {
     }
 
     /// Creates an error that names `bucket` in its body.
-    pub(crate) fn of_bucket(code: Code, bucket: &BucketRecord) -> Self {
+    pub(crate) fn for_bucket(code: Code, bucket: &BucketRecord) -> Self {
         Self::new(code).detail("BucketName", bucket.name.as_str())
     }
 
@@ -228,7 +228,7 @@ impl S3Error {
     }
 
     /// Creates a 501 error for an unsupported header.
-    pub(crate) fn header_not_served(name: &str) -> Self {
+    pub(crate) fn unsupported_header(name: &str) -> Self {
         Self::with(
             Code::NotImplemented,
             format!("The header {name} implies functionality that is not implemented."),
@@ -237,7 +237,7 @@ impl S3Error {
     }
 
     /// Creates a 501 error for a conditional header that the operation does not support.
-    pub(crate) fn conditional_write(name: &str) -> Self {
+    pub(crate) fn unsupported_condition(name: &str) -> Self {
         let message =
             format!("This operation does not support the condition {name}. Nothing was changed.");
         Self::with(Code::NotImplemented, message).detail("Header", name)
@@ -256,7 +256,7 @@ impl S3Error {
     }
 
     /// Wraps this error in a [`BodyError`], so that it passes through the catalog unchanged.
-    pub(crate) fn rejected(self) -> BodyError {
+    pub(crate) fn into_body_error(self) -> BodyError {
         BodyError::Rejected(Box::new(self))
     }
 }
@@ -332,7 +332,7 @@ impl From<CatalogError> for S3Error {
             CatalogError::NoSuchKey => Code::NoSuchKey,
             CatalogError::NoSuchVersion => Code::NoSuchVersion,
             CatalogError::DeleteMarker { version, modified, asked } => {
-                return version::is_marker(version, modified, asked);
+                return version::delete_marker_error(version, modified, asked);
             }
             CatalogError::ConditionFailed => Code::PreconditionFailed,
             CatalogError::Overtaken => {
@@ -394,11 +394,11 @@ mod tests {
     use crate::catalog::CatalogError;
 
     #[test]
-    fn a_refusal_by_a_bodys_checks_comes_back_from_the_catalogue_unchanged() {
-        let refused = S3Error::with(Code::BadDigest, "mine").rejected();
+    fn a_body_validation_error_passes_through_the_catalog_unchanged() {
+        let body_error = S3Error::with(Code::BadDigest, "mine").into_body_error();
 
-        let back = S3Error::from(CatalogError::Body(refused));
+        let recovered = S3Error::from(CatalogError::Body(body_error));
 
-        assert_eq!((back.code, &*back.message), (Code::BadDigest, "mine"));
+        assert_eq!((recovered.code, &*recovered.message), (Code::BadDigest, "mine"));
     }
 }

@@ -35,7 +35,7 @@ mod endpoints;
 mod error;
 mod features;
 mod form;
-mod front;
+mod frontend;
 mod metrics;
 mod operation;
 mod ops;
@@ -47,7 +47,7 @@ use crate::auth::{dates, percent};
 
 pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
-pub use front::{S3Config, S3Front};
+pub use frontend::{S3Config, S3Frontend};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/s3.rs"]

@@ -3,8 +3,8 @@
 
 use crate::replication::Level;
 
-use super::access::permission::{Need, needed};
-use super::body::{Content, UnreadBody};
+use super::access::permission::{Requirement, requirement};
+use super::body::{BodyKind, UnreadBody};
 use super::call::Call;
 use super::error::{Code, S3Error};
 use super::features::acl;
@@ -18,7 +18,7 @@ use super::request::headers;
 use super::request::router::{self, Route};
 
 /// Default size limit for a request document.
-const SHORT_DOCUMENT_BYTES_MAX: usize = 1 << 20;
+const DEFAULT_DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident($module:ident);)*) => {
@@ -198,30 +198,30 @@ impl Operation {
     ///
     /// # Errors
     /// Returns `NotImplemented` with the name of the header.
-    pub(crate) fn refuse_unserved(&self, request: &Request) -> Result<(), S3Error> {
-        headers::refuse_unserved(request)?;
-        encryption::refuse_idle(self, request)?;
+    pub(crate) fn reject_unsupported_headers(&self, request: &Request) -> Result<(), S3Error> {
+        headers::reject_unsupported(request)?;
+        encryption::reject_unused_headers(self, request)?;
         if !self.has_conditions() {
-            headers::refuse_conditions(request)?;
+            headers::reject_conditions(request)?;
         }
         if !self.has_level() && request.headers.contains_key(headers::LEVEL_HEADER) {
-            return Err(S3Error::header_not_served(headers::LEVEL_HEADER));
+            return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
-        let creates = matches!(self, Self::CreateBucket(_));
-        if !creates && request.headers.contains_key(headers::COPIES_HEADER) {
-            return Err(S3Error::header_not_served(headers::COPIES_HEADER));
+        let creates_bucket = matches!(self, Self::CreateBucket(_));
+        if !creates_bucket && request.headers.contains_key(headers::REPLICATION_FACTOR_HEADER) {
+            return Err(S3Error::unsupported_header(headers::REPLICATION_FACTOR_HEADER));
         }
-        let lists = matches!(self, Self::PutBucketAcl(_) | Self::PutObjectAcl(_));
+        let is_put_acl = matches!(self, Self::PutBucketAcl(_) | Self::PutObjectAcl(_));
         let names = request.headers.keys().map(http::HeaderName::as_str);
         let mut names = names.into_iter();
-        let idle = names.find(|name| {
+        let unused = names.find(|name| {
             let private = request.header(name) == Some("private");
-            let takes_list = lists || creates || self.writes_object();
-            let sets_list = acl::is_header(name) && !takes_list && !private;
+            let accepts_acl = is_put_acl || creates_bucket || self.writes_object();
+            let sets_acl = acl::is_header(name) && !accepts_acl && !private;
             let sets_tags = *name == tagging::HEADER && !self.writes_object();
-            sets_list || sets_tags
+            sets_acl || sets_tags
         });
-        idle.map_or(Ok(()), |name| Err(S3Error::header_not_served(name)))
+        unused.map_or(Ok(()), |name| Err(S3Error::unsupported_header(name)))
     }
 
     /// Returns whether the operation creates an object or starts an upload, and therefore specifies
@@ -231,7 +231,7 @@ impl Operation {
     }
 
     /// Returns whether the operation acts on an existing multipart upload.
-    pub(crate) const fn names_upload(&self) -> bool {
+    pub(crate) const fn targets_upload(&self) -> bool {
         matches!(
             self,
             Self::UploadPart(_)
@@ -280,19 +280,19 @@ impl Operation {
     /// Returns whether the operation reads or writes at a consistency level, or sets the level of a
     /// new bucket.
     fn has_level(&self) -> bool {
-        let of_settings = match needed(self) {
-            Need::Permission(action) => action.is_about_settings(),
-            Need::PermissionOnKeys(_) | Need::Signature => false,
-            Need::Nothing => true,
+        let is_settings_action = match requirement(self) {
+            Requirement::Permission(action) => action.is_about_settings(),
+            Requirement::PermissionOnKeys(_) | Requirement::Signature => false,
+            Requirement::Nothing => true,
         };
-        !of_settings && !matches!(self, Self::HeadBucket(_))
+        !is_settings_action && !matches!(self, Self::HeadBucket(_))
     }
 
     /// Returns the consistency level that the request specifies to override the bucket's level.
     ///
     /// # Errors
     /// Returns `InvalidArgument` if the header is not a valid level.
-    pub(crate) fn asked_level(&self, request: &Request) -> Result<Option<Level>, S3Error> {
+    pub(crate) fn requested_level(&self, request: &Request) -> Result<Option<Level>, S3Error> {
         match self {
             Self::CreateBucket(_) => Ok(None),
             _ => headers::level(&request.headers),
@@ -319,16 +319,16 @@ impl Operation {
             Self::DeleteObjects(_) => ops::delete_objects::DOCUMENT_BYTES_MAX,
             Self::CompleteMultipartUpload(_) => ops::complete_upload::DOCUMENT_BYTES_MAX,
             Self::PutBucketLifecycleConfiguration(_) => ops::bucket_lifecycle::DOCUMENT_BYTES_MAX,
-            _ => SHORT_DOCUMENT_BYTES_MAX,
+            _ => DEFAULT_DOCUMENT_BYTES_MAX,
         }
     }
 
     /// Returns the kind of body that the operation expects.
-    pub(crate) const fn content(&self) -> Content {
+    pub(crate) const fn content(&self) -> BodyKind {
         match self {
-            Self::PutObject(_) | Self::UploadPart(_) => Content::Bytes,
-            Self::CompleteMultipartUpload(_) => Content::Completion,
-            _ => Content::Document,
+            Self::PutObject(_) | Self::UploadPart(_) => BodyKind::Bytes,
+            Self::CompleteMultipartUpload(_) => BodyKind::Completion,
+            _ => BodyKind::Document,
         }
     }
 }

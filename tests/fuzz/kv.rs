@@ -2,7 +2,7 @@
 
 use super::request;
 use super::route::{self, Operation};
-use super::scan::{Asked, read_token, token};
+use super::scan::{ScanQuery, decode_token, token};
 use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::{CausalContext, HybridTime};
@@ -59,7 +59,7 @@ fn requests() {
         let level = request::level(&head, &bucket).is_ok();
         let base = request::base(&head, &bucket, &key).map(|base| base != KvBase::Anything);
         let name = request::key(head.path.trim_start_matches('/')).is_ok();
-        let asked = Asked::parse(&head).map(|asked| asked.delimiter.is_some());
+        let asked = ScanQuery::parse(&head).map(|asked| asked.delimiter.is_some());
         format!(
             "{routed} {taken:?} {level} {} {name} {}",
             base.map_or_else(|error| format!("{:?}", error.kind), |some| some.to_string()),
@@ -73,9 +73,9 @@ fn tokens_of_scans() {
     let corpus = [&b"a/b"[..], b"", &[0xff; 9]].map(token);
     Target::text("scan tokens", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
-        match read_token(text) {
+        match decode_token(text) {
             Ok(next) => {
-                assert_eq!(read_token(&token(&next)).unwrap(), next);
+                assert_eq!(decode_token(&token(&next)).unwrap(), next);
                 "accepted".to_owned()
             }
             Err(error) => format!("{:?}", error.kind),

@@ -13,7 +13,7 @@ use crate::catalog::{ObjectRecord, ObjectSettings};
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, request_head};
 use crate::registry::settings::StorageClass;
-use crate::s3::body::{Content, Promise};
+use crate::s3::body::{BodyExpectations, BodyKind};
 use crate::types::Key;
 
 const HEADS: [&str; 16] = [
@@ -88,13 +88,16 @@ fn heads_of_requests() {
         };
         request.adopt_presigned_headers();
         if cors::is_preflight(&request) {
-            return format!("preflight {}", cors::Visit::of(&request).is_some());
+            return format!(
+                "preflight {}",
+                cors::CrossOriginRequest::from_request(&request).is_some()
+            );
         }
         let framed = Payload::Chunked { signer: None, trailers: true };
         let mut said = String::new();
         for payload in [Payload::Unsigned, framed] {
-            for content in [Content::Bytes, Content::Document, Content::Completion] {
-                said = match Promise::of(&request, &payload, content) {
+            for content in [BodyKind::Bytes, BodyKind::Document, BodyKind::Completion] {
+                said = match BodyExpectations::from_request(&request, &payload, content) {
                     Ok(promise) => promise.has_checksum().to_string(),
                     Err(error) => error.code.text().to_owned(),
                 };
@@ -102,8 +105,8 @@ fn heads_of_requests() {
         }
         match Operation::parse(&request) {
             Ok(operation) => {
-                let level = operation.asked_level(&request).is_ok();
-                let served = operation.refuse_unserved(&request).is_ok();
+                let level = operation.requested_level(&request).is_ok();
+                let served = operation.reject_unsupported_headers(&request).is_ok();
                 format!(
                     "{} {level} {served} {said} {:?}",
                     operation.name(),
@@ -220,14 +223,15 @@ fn ranges_and_conditions() {
             for name in CONDITIONS {
                 let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.clone())]);
                 let head = object(10);
-                let copy = conditions::of_copy_source(&headers, &head);
+                let copy = conditions::evaluate_copy_source(&headers, &head);
                 let applies = conditions::range_applies(&headers, &head);
-                said += &format!("{:?}{copy:?}{applies}", conditions::of_read(&headers, &head));
+                said +=
+                    &format!("{:?}{copy:?}{applies}", conditions::evaluate_read(&headers, &head));
             }
         }
         let Ok(text) = std::str::from_utf8(input) else { return said };
         for size in [0, 1, 10, u64::MAX] {
-            if let range::Asked::Part(part) = range::parse(text, size) {
+            if let range::RequestedRange::Part(part) = range::parse(text, size) {
                 assert!(part.start < part.end && part.end <= size, "{part:?} of {size}");
             }
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::chunked::{Decoder, Step, Trailing};
+use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests;
 use crate::auth::{ChunkVerifier, SigningKey};
 use crate::catalog::ChecksumAlgorithm;
@@ -13,7 +13,7 @@ use crate::fuzz::Target;
 pub(in crate::s3) fn widths(text: &str) -> Vec<bool> {
     let all = [ChecksumAlgorithm::Crc32, ChecksumAlgorithm::Crc64Nvme, ChecksumAlgorithm::Sha256];
     let named = digests::parse(text).is_some();
-    let read = all.iter().map(|algorithm| digests::decode_sum(*algorithm, text).is_some());
+    let read = all.iter().map(|algorithm| digests::decode_checksum(*algorithm, text).is_some());
     read.chain([named]).collect()
 }
 
@@ -41,7 +41,7 @@ const WORDS: [&str; 14] = [
     "é",
 ];
 
-fn decoder(signed: Option<()>, trailing: Trailing) -> Decoder {
+fn decoder(signed: Option<()>, trailing: TrailerPolicy) -> Decoder {
     let signer = signed.map(|()| {
         let key = SigningKey::derive("secret", "20130524", "us-east-1");
         let scope = "20130524/us-east-1/s3/aws4_request";
@@ -58,7 +58,7 @@ fn decode(input: &[u8], size: usize, mut decoder: Decoder) -> Result<Vec<u8>, St
         loop {
             match decoder.step(&mut piece) {
                 Ok(Step::Data(data)) => body.extend_from_slice(&data),
-                Ok(Step::Hungry) => break,
+                Ok(Step::NeedInput) => break,
                 Ok(Step::Done) => return Ok(body),
                 Err(error) => return Err(error.code.text().to_owned()),
             }
@@ -74,14 +74,14 @@ fn decode(input: &[u8], size: usize, mut decoder: Decoder) -> Result<Vec<u8>, St
 pub(in crate::s3) fn framed_bodies() {
     Target::text("framed bodies", BODIES.map(str::to_owned), WORDS).run(|input| {
         let mut said = String::new();
-        for trailing in [Trailing::Expected, Trailing::Forbidden] {
+        for trailing in [TrailerPolicy::Expected, TrailerPolicy::Forbidden] {
             let whole = decode(input, input.len().max(1), decoder(None, trailing));
             let bytewise = decode(input, 1, decoder(None, trailing));
             // Ignore the error, because an invalid body may fail at different points.
             assert_eq!(whole.as_ref().ok(), bytewise.as_ref().ok());
             said += &whole.map_or_else(|code| code, |body| (body.len() > 5).to_string());
         }
-        let signed = decode(input, 7, decoder(Some(()), Trailing::Expected));
+        let signed = decode(input, 7, decoder(Some(()), TrailerPolicy::Expected));
         assert!(signed.is_err(), "an unsigned body must be rejected");
         said
     });

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::parts::{Decoder, Step};
+use super::multipart::{Decoder, Step};
 use super::policy::Policy;
 use crate::fuzz::Target;
 
@@ -41,7 +41,7 @@ fn decode(input: &[u8], size: usize) -> Result<Vec<(String, Vec<u8>)>, String> {
             match decoder.step(&mut piece) {
                 Ok(Step::Part(head)) => parts.push((head.name, Vec::new())),
                 Ok(Step::Data(data)) => parts.last_mut().unwrap().1.extend_from_slice(&data),
-                Ok(Step::Hungry) => break,
+                Ok(Step::NeedInput) => break,
                 Ok(Step::Done) => return Ok(parts),
                 Err(error) => return Err(error.code.text().to_owned()),
             }

@@ -12,7 +12,7 @@ use crate::codec::Crc32c;
 use crate::fuzz::Target;
 use crate::registry::OwnerId;
 use crate::s3::error::S3Error;
-use crate::s3::features::acl::Wish;
+use crate::s3::features::acl::RequestedAcl;
 use crate::s3::features::lifecycle;
 use crate::s3::features::tagging;
 
@@ -31,8 +31,8 @@ pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {
         complaint(bucket_encryption::parse(input)),
         complaint(public_access_block::parse(input)),
         complaint(ownership_controls::parse(input)),
-        complaint(tagging::of_document(input, 10)),
-        complaint(Wish::of_document(input, &owner)),
+        complaint(tagging::from_document(input, 10)),
+        complaint(RequestedAcl::from_document(input, &owner)),
         complaint(lifecycle::parse(input)),
         complaint(lock_configuration::parse(input)),
         complaint(object_lock::parse_retention(input)),

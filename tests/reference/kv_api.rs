@@ -12,7 +12,7 @@ use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 
 use super::error::Kind;
-use super::reply::ErrorDocument;
+use super::response::ErrorDocument;
 use super::route::{Operation, ROUTES, route};
 use super::scan::{LIMIT_DEFAULT, LIMIT_MAX, PageDocument};
 use super::value::ValuesDocument;

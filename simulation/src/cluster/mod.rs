@@ -17,7 +17,7 @@ use quorate::catalog::{CatalogLimits, ClassSettings, GcSettings, RedundancySchem
 use quorate::env::{Tasks, UnixMillis};
 use quorate::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
 use quorate::net::{FrameMetadata, Transport};
-use quorate::node::{Foundation, Node, NodeSettings, Seams, StartError};
+use quorate::node::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
 use quorate::registry::settings::StorageClass;
 use quorate::replication::{HintLimits, RepairSettings, Timeouts};
 use quorate::ring::PartitionCount;
@@ -291,7 +291,7 @@ impl Cluster {
         sim: &SimNode,
         Storage { disk, segments, bays, meta }: Storage,
     ) -> Result<Arc<Node>, StartError> {
-        let seams = Seams {
+        let seams = NodeEnvironment {
             clock: sim.clock.clone(),
             entropy: sim.entropy.clone(),
             tasks: sim.tasks.clone(),
@@ -303,7 +303,7 @@ impl Cluster {
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let foundation = Foundation::lay(seams).await?;
+        let foundation = StoredState::lay(seams).await?;
         sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn FrameMetadata>);
         let keeping = self.options.code.map(RedundancyScheme::Coded);
         let class = keeping.map(|keeping| (StorageClass::Standard, keeping));

@@ -8,8 +8,8 @@ use anyhow::bail;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 
-use crate::cli::caller::Caller;
-use crate::cli::endpoints::Endpoints;
+use crate::cli::endpoints::EndpointPool;
+use crate::cli::signing::SigningArgs;
 use crate::client::{
     Client, ClientRequest, Condition, Endpoint, HttpResponse, TransportError, target,
 };
@@ -17,33 +17,33 @@ use crate::env::{Clock, OsClock, timeout_at};
 
 use super::content::{Content, ContentBody};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reason why a request failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The request failed with this kind of error. Failures are counted by kind.
-    Kind(String),
+    Request(String),
     /// The request succeeded, but returned data that differs from the data written.
-    Damage(String),
+    Corruption(String),
 }
 
 impl From<TransportError> for Failure {
-    fn from(silence: TransportError) -> Self {
-        Self::Kind(silence.to_string())
+    fn from(error: TransportError) -> Self {
+        Self::Request(error.to_string())
     }
 }
 
 /// Amount of data that a request transferred.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Moved {
+pub(super) struct Transferred {
     /// Object body bytes.
     pub(super) bytes: u64,
 }
 
 /// Client for one bucket that sends requests round-robin to one or more endpoints.
 pub(super) struct S3Client {
-    endpoints: Endpoints,
+    endpoints: EndpointPool,
     bucket: String,
     client: Client<ContentBody>,
     clock: Arc<OsClock>,
@@ -54,12 +54,12 @@ impl S3Client {
     pub(super) fn new(
         urls: &[String],
         bucket: &str,
-        caller: &Caller,
+        signing: &SigningArgs,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
-        let endpoints = Endpoints::parse(urls)?;
-        let trust = endpoints.trust(caller);
-        let client = Client::new(caller.authorization(), &trust, clock.clone(), PATIENCE)?;
+        let endpoints = EndpointPool::parse(urls)?;
+        let trust = endpoints.trust(signing);
+        let client = Client::new(signing.authorization(), &trust, clock.clone(), REQUEST_TIMEOUT)?;
         Ok(Self { endpoints, bucket: bucket.to_owned(), client, clock })
     }
 
@@ -67,18 +67,18 @@ impl S3Client {
     pub(super) async fn ensure_bucket(&self) -> anyhow::Result<()> {
         let call =
             |method| ClientRequest { method, target: self.path(""), ..ClientRequest::default() };
-        match self.ask(call(Method::HEAD)).await {
-            Ok(answer) if answer.status.is_success() => return Ok(()),
-            Ok(answer) if answer.status == StatusCode::NOT_FOUND => {}
-            Ok(answer) => {
-                bail!("cannot access bucket '{}': HTTP {}", self.bucket, answer.status)
+        match self.send(call(Method::HEAD)).await {
+            Ok(response) if response.status.is_success() => return Ok(()),
+            Ok(response) if response.status == StatusCode::NOT_FOUND => {}
+            Ok(response) => {
+                bail!("cannot access bucket '{}': HTTP {}", self.bucket, response.status)
             }
-            Err(silence) => bail!("cannot reach {}: {silence}", self.endpoints.get(0)),
+            Err(error) => bail!("cannot reach {}: {error}", self.endpoints.get(0)),
         }
-        let cause = match self.ask(call(Method::PUT)).await {
-            Ok(answer) if answer.status.is_success() => return Ok(()),
-            Ok(answer) => answer.kind(),
-            Err(silence) => silence.to_string(),
+        let cause = match self.send(call(Method::PUT)).await {
+            Ok(response) if response.status.is_success() => return Ok(()),
+            Ok(response) => response.kind(),
+            Err(error) => error.to_string(),
         };
         bail!("cannot create bucket '{}': {cause}", self.bucket)
     }
@@ -89,65 +89,73 @@ impl S3Client {
         key: &str,
         size: u64,
         condition: Condition<'_>,
-    ) -> Result<Moved, Failure> {
-        self.succeed(ClientRequest {
+    ) -> Result<Transferred, Failure> {
+        self.send_expecting_success(ClientRequest {
             method: Method::PUT,
             target: self.path(key),
             headers: condition.header().into_iter().collect(),
-            body: ContentBody::new(Content::of(key), size),
+            body: ContentBody::new(Content::for_key(key), size),
         })
         .await?;
-        Ok(Moved { bytes: size })
+        Ok(Transferred { bytes: size })
     }
 
     /// Reads `key` and verifies every byte.
-    pub(super) async fn get(&self, key: &str, size: u64) -> Result<Moved, Failure> {
-        let deadline = self.clock.monotonic() + PATIENCE;
-        let read = timeout_at(&*self.clock, deadline, self.compare(key, size)).await;
-        read.unwrap_or_else(|| Err(TransportError::TooLate(PATIENCE).into()))
+    pub(super) async fn get(&self, key: &str, size: u64) -> Result<Transferred, Failure> {
+        let deadline = self.clock.monotonic() + REQUEST_TIMEOUT;
+        let read = timeout_at(&*self.clock, deadline, self.read_and_verify(key, size)).await;
+        read.unwrap_or_else(|| Err(TransportError::TooLate(REQUEST_TIMEOUT).into()))
     }
 
-    async fn compare(&self, key: &str, size: u64) -> Result<Moved, Failure> {
+    async fn read_and_verify(&self, key: &str, size: u64) -> Result<Transferred, Failure> {
         let call = ClientRequest { target: self.path(key), ..ClientRequest::default() };
         let response = self.client.send(self.endpoint(), call).await?;
         if !response.status().is_success() {
-            return Err(Failure::Kind(HttpResponse::of(response).await?.kind()));
+            return Err(Failure::Request(HttpResponse::of(response).await?.kind()));
         }
-        let (content, mut position) = (Content::of(key), 0);
+        let (content, mut position) = (Content::for_key(key), 0);
         let mut body = response.into_body();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| TransportError::CutShort(error.to_string()))?;
             let Ok(bytes) = frame.into_data() else { continue };
             if let Some(at) = content.first_difference(position, &bytes) {
-                return Err(Failure::Damage(format!("{key}: byte {at} of {size} is wrong")));
+                return Err(Failure::Corruption(format!("{key}: byte {at} of {size} is wrong")));
             }
             position += bytes.len() as u64;
         }
         match position == size {
-            true => Ok(Moved { bytes: size }),
-            false => Err(Failure::Damage(format!("{key}: read {position} bytes, expected {size}"))),
+            true => Ok(Transferred { bytes: size }),
+            false => {
+                Err(Failure::Corruption(format!("{key}: read {position} bytes, expected {size}")))
+            }
         }
     }
 
     /// Deletes `key`.
-    pub(super) async fn delete(&self, key: &str) -> Result<Moved, Failure> {
+    pub(super) async fn delete(&self, key: &str) -> Result<Transferred, Failure> {
         let target = self.path(key);
-        self.succeed(ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() })
-            .await?;
-        Ok(Moved::default())
+        self.send_expecting_success(ClientRequest {
+            method: Method::DELETE,
+            target,
+            ..ClientRequest::default()
+        })
+        .await?;
+        Ok(Transferred::default())
     }
 
-    /// Lists the first page under `prefix` and verifies that it has `wanted` keys.
-    pub(super) async fn list(&self, prefix: &str, wanted: u64) -> Result<Moved, Failure> {
+    /// Lists the first page under `prefix` and verifies that it has `expected` keys.
+    pub(super) async fn list(&self, prefix: &str, expected: u64) -> Result<Transferred, Failure> {
         let query = [("list-type", "2"), ("max-keys", "1000"), ("prefix", prefix)];
         let target = target(&format!("/{}", self.bucket), &query);
-        let page = self.succeed(ClientRequest { target, ..ClientRequest::default() }).await?;
+        let page = self
+            .send_expecting_success(ClientRequest { target, ..ClientRequest::default() })
+            .await?;
         let listed = page.elements("Key").len() as u64;
-        match listed == wanted {
-            true => Ok(Moved::default()),
-            false => {
-                Err(Failure::Damage(format!("{prefix}: listed {listed} keys, expected {wanted}")))
-            }
+        match listed == expected {
+            true => Ok(Transferred::default()),
+            false => Err(Failure::Corruption(format!(
+                "{prefix}: listed {listed} keys, expected {expected}"
+            ))),
         }
     }
 
@@ -163,15 +171,18 @@ impl S3Client {
         self.endpoints.get(self.endpoints.next(self.clock.monotonic()))
     }
 
-    async fn ask(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, TransportError> {
+    async fn send(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, TransportError> {
         self.client.ask(self.endpoint(), call).await
     }
 
-    async fn succeed(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, Failure> {
-        let answer = self.ask(call).await?;
-        match answer.status.is_success() {
-            true => Ok(answer),
-            false => Err(Failure::Kind(answer.kind())),
+    async fn send_expecting_success(
+        &self,
+        call: ClientRequest<ContentBody>,
+    ) -> Result<HttpResponse, Failure> {
+        let response = self.send(call).await?;
+        match response.status.is_success() {
+            true => Ok(response),
+            false => Err(Failure::Request(response.kind())),
         }
     }
 }

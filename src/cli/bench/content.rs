@@ -10,7 +10,7 @@ use http_body::{Body, Frame, SizeHint};
 use crate::codec::Md5;
 
 /// Size in bytes of each frame of a request body.
-const PIECE_BYTES: u64 = 256 << 10;
+const FRAME_BYTES: u64 = 256 << 10;
 /// Number of 64-bit words compared in one block.
 const BLOCK_WORDS: usize = 256;
 
@@ -30,7 +30,7 @@ pub(super) struct Content {
 
 impl Content {
     /// Returns the stream for `key`.
-    pub(super) fn of(key: &str) -> Self {
+    pub(super) fn for_key(key: &str) -> Self {
         let seed =
             key.bytes().fold(mix(key.len() as u64), |seed, byte| mix(seed ^ u64::from(byte)));
         Self { seed }
@@ -39,9 +39,9 @@ impl Content {
     /// Returns the S3 ETag of the first `size` bytes, which is their quoted MD5.
     pub(super) fn etag(self, size: u64) -> String {
         let (mut md5, mut position) = (Md5::default(), 0);
-        let mut buffer = vec![0; PIECE_BYTES.min(size) as usize];
+        let mut buffer = vec![0; FRAME_BYTES.min(size) as usize];
         while position < size {
-            let length = PIECE_BYTES.min(size - position) as usize;
+            let length = FRAME_BYTES.min(size - position) as usize;
             let piece = &mut buffer[..length];
             self.fill(position, piece);
             md5.update(piece);
@@ -70,27 +70,28 @@ impl Content {
     /// Compares `bytes` with the stream at offset `start` and returns the offset of the first
     /// mismatch. `start` need not be aligned.
     pub(super) fn first_difference(self, start: u64, bytes: &[u8]) -> Option<u64> {
-        let head = bytes.len().min(((8 - start % 8) % 8) as usize);
-        let (unaligned, aligned) = bytes.split_at(head);
-        let mut position = start + head as u64;
+        let prefix_len = bytes.len().min(((8 - start % 8) % 8) as usize);
+        let (unaligned, aligned) = bytes.split_at(prefix_len);
+        let mut position = start + prefix_len as u64;
         let (words, rest) = aligned.as_chunks::<8>();
-        let mut found = self.locate(start, unaligned);
+        let mut found = self.find_mismatch(start, unaligned);
         // Comparing a block at a time avoids a branch for each word.
         for block in words.chunks(BLOCK_WORDS) {
             let wrong = (position / 8..).zip(block).fold(0, |wrong, (index, word)| {
                 wrong | (self.word(index) ^ u64::from_le_bytes(*word))
             });
             if wrong != 0 {
-                found = found.or_else(|| self.locate(position, block.as_flattened()));
+                found = found.or_else(|| self.find_mismatch(position, block.as_flattened()));
             }
             position += block.len() as u64 * 8;
         }
-        found.or_else(|| self.locate(position, rest))
+        found.or_else(|| self.find_mismatch(position, rest))
     }
 
-    fn locate(self, start: u64, piece: &[u8]) -> Option<u64> {
-        let wanted = |position: u64| self.word(position / 8).to_le_bytes()[(position % 8) as usize];
-        (start..).zip(piece).find(|(at, byte)| wanted(*at) != **byte).map(|(at, _)| at)
+    fn find_mismatch(self, start: u64, piece: &[u8]) -> Option<u64> {
+        let expected =
+            |position: u64| self.word(position / 8).to_le_bytes()[(position % 8) as usize];
+        (start..).zip(piece).find(|(at, byte)| expected(*at) != **byte).map(|(at, _)| at)
     }
 }
 
@@ -120,7 +121,7 @@ impl Body for ContentBody {
         if self.is_end_stream() {
             return Poll::Ready(None);
         }
-        let length = PIECE_BYTES.min(self.size - self.position) as usize;
+        let length = FRAME_BYTES.min(self.size - self.position) as usize;
         let mut piece = BytesMut::zeroed(length);
         self.content.fill(self.position, &mut piece);
         self.position += length as u64;
@@ -149,30 +150,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_sent_is_recognised_in_any_pieces() {
-        let content = Content::of("a");
+    async fn content_verifies_with_any_chunk_size() {
+        let content = Content::for_key("a");
         let bytes = body(content, 600_001).await;
 
-        for cut in [1_usize, 3, 8, 13, 4_096, 262_144] {
+        for chunk_size in [1_usize, 3, 8, 13, 4_096, 262_144] {
             let mut start = 0;
-            for piece in bytes.chunks(cut) {
-                assert_eq!(content.first_difference(start, piece), None, "{cut} at {start}");
+            for piece in bytes.chunks(chunk_size) {
+                assert_eq!(content.first_difference(start, piece), None, "{chunk_size} at {start}");
                 start += piece.len() as u64;
             }
         }
     }
 
     #[tokio::test]
-    async fn the_bytes_of_another_key_are_not_taken_for_these() {
-        let bytes = body(Content::of("a"), 64).await;
+    async fn content_of_another_key_or_offset_is_a_mismatch() {
+        let bytes = body(Content::for_key("a"), 64).await;
 
-        assert_eq!(Content::of("b").first_difference(0, &bytes), Some(0));
-        assert_eq!(Content::of("a").first_difference(8, &bytes), Some(8));
+        assert_eq!(Content::for_key("b").first_difference(0, &bytes), Some(0));
+        assert_eq!(Content::for_key("a").first_difference(8, &bytes), Some(8));
     }
 
     #[tokio::test]
-    async fn the_etag_is_the_md5_of_what_is_sent() {
-        let content = Content::of("a");
+    async fn etag_is_the_md5_of_the_body() {
+        let content = Content::for_key("a");
 
         for size in [0, 100, 600_001] {
             let sent = hex::encode(Md5::digest(body(content, size).await));
@@ -185,7 +186,7 @@ mod tests {
         fn one_flipped_bit_is_found_where_it_is(
             start in 0_u64..100, length in 1_usize..200, at in 0_usize..200, bit in 0_u8..8
         ) {
-            let content = Content::of("key");
+            let content = Content::for_key("key");
             let mut bytes = vec![0; 304];
             content.fill(0, &mut bytes);
             let piece = &mut bytes[start as usize..start as usize + length];

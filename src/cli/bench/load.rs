@@ -13,23 +13,23 @@ use crate::client::Condition;
 use crate::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
 use crate::types::{ByteCount, counted};
 
-use super::client::{Failure, Moved, S3Client};
+use super::client::{Failure, S3Client, Transferred};
 use super::content::{Content, mix};
 use super::stats::Histogram;
-use super::{BenchArgs, KEYS, Operation};
+use super::{BenchArgs, DEFAULT_KEYS, Operation};
 
 /// Number of workers that write the initial objects before a measurement.
-const FILLERS: u64 = 32;
+const FILL_WORKERS: u64 = 32;
 /// Maximum number of attempts to write each initial object.
-const FILL_TRIES: u32 = 5;
+const FILL_ATTEMPTS: u32 = 5;
 /// Delay after a failed request, so that workers do not flood a server that is down.
-const PAUSE: Duration = Duration::from_millis(20);
-const ERROR_KINDS_MAX: usize = 32;
-const DAMAGES_MAX: usize = 5;
+const FAILURE_DELAY: Duration = Duration::from_millis(20);
+const MAX_ERROR_KINDS: usize = 32;
+const MAX_CORRUPTION_REPORTS: usize = 5;
 
 /// Results of a run.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct RunResults {
     /// Duration of the measurement.
     pub(super) elapsed: Duration,
     /// Latency histogram and bytes transferred for each operation.
@@ -37,10 +37,10 @@ pub(super) struct Outcome {
     /// Number of failures of each kind.
     pub(super) errors: BTreeMap<String, u64>,
     /// Descriptions of the first few responses that contained wrong data.
-    pub(super) damage: Vec<String>,
+    pub(super) corruptions: Vec<String>,
 }
 
-impl Outcome {
+impl RunResults {
     /// Returns the number of successful requests.
     pub(super) fn operations(&self) -> u64 {
         self.done.values().map(|(histogram, _)| histogram.count()).sum()
@@ -51,24 +51,29 @@ impl Outcome {
         self.done.values().map(|(_, bytes)| bytes).sum()
     }
 
-    fn succeeded(&mut self, operation: Operation, latency: Duration, moved: Moved) {
+    fn record_success(
+        &mut self,
+        operation: Operation,
+        latency: Duration,
+        transferred: Transferred,
+    ) {
         let (histogram, bytes) =
             self.done.entry(operation).or_insert_with(|| (Histogram::new(), 0));
         histogram.record(latency);
-        *bytes += moved.bytes;
+        *bytes += transferred.bytes;
     }
 
-    fn failed(&mut self, failure: Failure) {
+    fn record_failure(&mut self, failure: Failure) {
         let kind = match failure {
-            Failure::Damage(what) => {
-                if self.damage.len() < DAMAGES_MAX {
-                    self.damage.push(what);
+            Failure::Corruption(description) => {
+                if self.corruptions.len() < MAX_CORRUPTION_REPORTS {
+                    self.corruptions.push(description);
                 }
                 "damaged".to_owned()
             }
-            Failure::Kind(kind) => kind,
+            Failure::Request(kind) => kind,
         };
-        let known = self.errors.contains_key(&kind) || self.errors.len() < ERROR_KINDS_MAX;
+        let known = self.errors.contains_key(&kind) || self.errors.len() < MAX_ERROR_KINDS;
         *self.errors.entry(if known { kind } else { "other".to_owned() }).or_default() += 1;
     }
 
@@ -81,8 +86,8 @@ impl Outcome {
         for (kind, count) in other.errors {
             *self.errors.entry(kind).or_default() += count;
         }
-        self.damage.extend(other.damage);
-        self.damage.truncate(DAMAGES_MAX);
+        self.corruptions.extend(other.corruptions);
+        self.corruptions.truncate(MAX_CORRUPTION_REPORTS);
     }
 }
 
@@ -95,7 +100,7 @@ struct Progress {
 }
 
 /// Workload to run against a bucket.
-pub(super) struct Load {
+pub(super) struct LoadGenerator {
     client: Arc<S3Client>,
     clock: Arc<OsClock>,
     operation: Operation,
@@ -109,7 +114,7 @@ pub(super) struct Load {
     progress: Progress,
 }
 
-impl Load {
+impl LoadGenerator {
     /// Creates the workload that `args` describe.
     pub(super) fn new(client: Arc<S3Client>, clock: Arc<OsClock>, args: &BenchArgs) -> Self {
         let bounded = args.operation.needs_objects();
@@ -121,7 +126,7 @@ impl Load {
             concurrency: u64::from(args.concurrency),
             duration: args.duration,
             prefix: args.prefix.clone(),
-            keys: args.keys.or(bounded.then_some(KEYS)),
+            keys: args.keys.or(bounded.then_some(DEFAULT_KEYS)),
             reads: args.reads,
             next: AtomicU64::new(0),
             progress: Progress::default(),
@@ -134,16 +139,16 @@ impl Load {
 
     /// Writes every key that the measurement will read, list or delete.
     pub(super) async fn fill(self: &Arc<Self>, tasks: &TokioTasks) -> anyhow::Result<()> {
-        let keys = self.keys.unwrap_or(KEYS);
+        let keys = self.keys.unwrap_or(DEFAULT_KEYS);
         let text =
             format!("preparing: writing {} of {}\n", counted(keys, "object"), ByteCount(self.size));
         drop(std::io::stderr().write_all(text.as_bytes()));
         let outcome = self
-            .together(tasks, FILLERS.min(keys), |load, worker| async move {
-                let mut outcome = Outcome::default();
-                for index in (worker..keys).step_by(FILLERS as usize) {
+            .run_workers(tasks, FILL_WORKERS.min(keys), |load, worker| async move {
+                let mut outcome = RunResults::default();
+                for index in (worker..keys).step_by(FILL_WORKERS as usize) {
                     if let Err(failure) = load.fill_one(index).await {
-                        outcome.failed(failure);
+                        outcome.record_failure(failure);
                         break;
                     }
                 }
@@ -157,26 +162,26 @@ impl Load {
     }
 
     async fn fill_one(&self, index: u64) -> Result<(), Failure> {
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
-            tries += 1;
+            attempts += 1;
             match self.put(index, Condition::None).await {
                 Ok(_) => return Ok(()),
-                Err(failure) if tries == FILL_TRIES => return Err(failure),
-                Err(_) => self.clock.sleep(PAUSE * 10).await,
+                Err(failure) if attempts == FILL_ATTEMPTS => return Err(failure),
+                Err(_) => self.clock.sleep(FAILURE_DELAY * 10).await,
             }
         }
     }
 
     /// Runs the workload and returns its results.
-    pub(super) async fn measure(self: &Arc<Self>, tasks: &TokioTasks) -> Outcome {
+    pub(super) async fn measure(self: &Arc<Self>, tasks: &TokioTasks) -> RunResults {
         let start = self.clock.monotonic();
         let end = start + self.duration;
         let line = self.clone().progress_line(start);
         let line: Option<TaskHandle> =
             std::io::stderr().is_terminal().then(|| tasks.spawn("bench progress", Box::pin(line)));
         let mut outcome = self
-            .together(tasks, self.concurrency, move |load, worker| async move {
+            .run_workers(tasks, self.concurrency, move |load, worker| async move {
                 load.work(worker, end).await
             })
             .await;
@@ -188,14 +193,14 @@ impl Load {
     }
 
     /// Runs `count` workers concurrently and merges their results.
-    async fn together<F>(
+    async fn run_workers<F>(
         self: &Arc<Self>,
         tasks: &TokioTasks,
         count: u64,
         work: impl Fn(Arc<Self>, u64) -> F,
-    ) -> Outcome
+    ) -> RunResults
     where
-        F: Future<Output = Outcome> + Send + 'static,
+        F: Future<Output = RunResults> + Send + 'static,
     {
         let (sender, mut receiver) = mpsc::channel(64);
         let workers: Vec<TaskHandle> = (0..count)
@@ -206,7 +211,7 @@ impl Load {
             })
             .collect();
         drop(sender);
-        let mut sum = Outcome::default();
+        let mut sum = RunResults::default();
         while let Some(outcome) = receiver.recv().await {
             sum.merge(outcome);
         }
@@ -214,26 +219,26 @@ impl Load {
         sum
     }
 
-    async fn work(&self, worker: u64, end: Monotonic) -> Outcome {
-        let mut outcome = Outcome::default();
-        let mut draw = mix(worker);
+    async fn work(&self, worker: u64, end: Monotonic) -> RunResults {
+        let mut outcome = RunResults::default();
+        let mut random = mix(worker);
         loop {
             let start = self.clock.monotonic();
-            draw = mix(draw);
-            let Some((operation, index)) = self.choose(draw).filter(|_| start < end) else {
+            random = mix(random);
+            let Some((operation, index)) = self.choose(random).filter(|_| start < end) else {
                 return outcome;
             };
             match self.perform(operation, index).await {
-                Ok(moved) => {
+                Ok(transferred) => {
                     let latency = self.clock.monotonic().since(start);
                     self.progress.operations.fetch_add(1, Ordering::Relaxed);
-                    self.progress.bytes.fetch_add(moved.bytes, Ordering::Relaxed);
-                    outcome.succeeded(operation, latency, moved);
+                    self.progress.bytes.fetch_add(transferred.bytes, Ordering::Relaxed);
+                    outcome.record_success(operation, latency, transferred);
                 }
                 Err(failure) => {
                     self.progress.errors.fetch_add(1, Ordering::Relaxed);
-                    outcome.failed(failure);
-                    self.clock.sleep(PAUSE).await;
+                    outcome.record_failure(failure);
+                    self.clock.sleep(FAILURE_DELAY).await;
                 }
             }
         }
@@ -241,39 +246,39 @@ impl Load {
 
     /// Picks the next operation and key index. Returns `None` once every key has been created or
     /// deleted.
-    fn choose(&self, draw: u64) -> Option<(Operation, u64)> {
+    fn choose(&self, random: u64) -> Option<(Operation, u64)> {
         let keys = self.keys.unwrap_or(u64::MAX);
-        let turn = || self.next.fetch_add(1, Ordering::Relaxed);
+        let next_index = || self.next.fetch_add(1, Ordering::Relaxed);
         match self.operation {
-            Operation::Put | Operation::Replace => Some((self.operation, turn() % keys)),
+            Operation::Put | Operation::Replace => Some((self.operation, next_index() % keys)),
             Operation::Create | Operation::Delete => {
-                Some((self.operation, turn())).filter(|(_, at)| *at < keys)
+                Some((self.operation, next_index())).filter(|(_, at)| *at < keys)
             }
-            Operation::Mixed if draw >> 32 & 0xffff >= u64::from(self.reads) * 0x1_0000 / 100 => {
-                Some((Operation::Put, draw % keys))
+            Operation::Mixed if random >> 32 & 0xffff >= u64::from(self.reads) * 0x1_0000 / 100 => {
+                Some((Operation::Put, random % keys))
             }
-            Operation::Mixed | Operation::Get => Some((Operation::Get, draw % keys)),
+            Operation::Mixed | Operation::Get => Some((Operation::Get, random % keys)),
             Operation::List => Some((Operation::List, 0)),
         }
     }
 
-    async fn perform(&self, operation: Operation, index: u64) -> Result<Moved, Failure> {
+    async fn perform(&self, operation: Operation, index: u64) -> Result<Transferred, Failure> {
         match operation {
             Operation::Put => self.put(index, Condition::None).await,
             Operation::Create => self.put(index, Condition::Absent).await,
             Operation::Replace => {
-                let etag = Content::of(&self.key(index)).etag(self.size);
+                let etag = Content::for_key(&self.key(index)).etag(self.size);
                 self.put(index, Condition::Matches(&etag)).await
             }
             Operation::Get | Operation::Mixed => self.client.get(&self.key(index), self.size).await,
             Operation::Delete => self.client.delete(&self.key(index)).await,
             Operation::List => {
-                self.client.list(&self.prefix, self.keys.unwrap_or(KEYS).min(1_000)).await
+                self.client.list(&self.prefix, self.keys.unwrap_or(DEFAULT_KEYS).min(1_000)).await
             }
         }
     }
 
-    async fn put(&self, index: u64, condition: Condition<'_>) -> Result<Moved, Failure> {
+    async fn put(&self, index: u64, condition: Condition<'_>) -> Result<Transferred, Failure> {
         self.client.put(&self.key(index), self.size, condition).await
     }
 

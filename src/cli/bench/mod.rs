@@ -27,18 +27,18 @@ use serde::Serialize;
 use crate::env::{OsClock, TokioTasks};
 use crate::types::ByteCount;
 
-use super::Output;
-use super::caller::Caller;
-use super::given;
+use super::OutputFormat;
 use super::report::{Exit, Report};
+use super::signing::SigningArgs;
+use super::value_parsers;
 
 use client::S3Client;
-use load::{Load, Outcome};
+use load::{LoadGenerator, RunResults};
 use report::BenchReport;
 use usage::Usage;
 
 /// Default number of keys for workloads that need existing objects.
-const KEYS: u64 = 1_000;
+const DEFAULT_KEYS: u64 = 1_000;
 
 #[derive(Args, Debug)]
 pub(super) struct BenchArgs {
@@ -49,7 +49,7 @@ pub(super) struct BenchArgs {
     #[arg(
         long = "endpoint",
         env = "AWS_ENDPOINT_URL",
-        value_parser = given::text,
+        value_parser = value_parsers::text,
         value_name = "URL",
         required = true
     )]
@@ -85,7 +85,7 @@ pub(super) struct BenchArgs {
     #[arg(long = "pid", value_name = "PID", num_args = 1..)]
     pids: Vec<u32>,
     #[command(flatten)]
-    caller: Caller,
+    caller: SigningArgs,
 }
 
 /// Benchmark workload, or the type of one request.
@@ -116,35 +116,35 @@ impl Operation {
 }
 
 /// Runs `quorate bench`.
-pub(super) async fn run(args: BenchArgs, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let clock = Arc::new(OsClock::new());
     let client = S3Client::new(&args.endpoints, &args.bucket, &args.caller, clock.clone())?;
     let client = Arc::new(client);
     client.ensure_bucket().await?;
-    let load = Arc::new(Load::new(client, clock, &args));
+    let load = Arc::new(LoadGenerator::new(client, clock, &args));
     let tasks = TokioTasks::current();
     if args.operation.needs_objects() && !args.skip_fill {
         load.fill(&tasks).await?;
     }
-    let before = Usage::of(&args.pids)?;
-    let own_before = Usage::own()?;
+    let before = Usage::for_pids(&args.pids)?;
+    let own_before = Usage::for_current_process()?;
     let outcome = load.measure(&tasks).await;
-    let servers = Usage::of(&args.pids)?.since(&before);
-    let client = Usage::own()?.since(&own_before);
+    let servers = Usage::for_pids(&args.pids)?.since(&before);
+    let client = Usage::for_current_process()?.since(&own_before);
     summarize(&args, outcome, client, servers, output)
 }
 
 fn summarize(
     args: &BenchArgs,
-    outcome: Outcome,
+    outcome: RunResults,
     client: Usage,
     servers: Usage,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let exit = match outcome.damage.is_empty() && outcome.operations() > 0 {
+    let exit = match outcome.corruptions.is_empty() && outcome.operations() > 0 {
         true => Exit::Ok,
         false => Exit::Failed,
     };
     let report = BenchReport::new(args, outcome, client, servers);
-    Ok(Report::of(output, &report, BenchReport::render)?.exit(exit))
+    Ok(Report::formatted(output, &report, BenchReport::render)?.exit(exit))
 }

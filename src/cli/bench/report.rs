@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::cli::table::Table;
 use crate::types::ByteCount;
 
-use super::load::Outcome;
+use super::load::RunResults;
 use super::stats::Latencies;
 use super::usage::Usage;
 use super::{BenchArgs, Operation};
@@ -17,7 +17,7 @@ const GIB: f64 = 1_073_741_824.0;
 
 /// Throughput and latency of one operation type.
 #[derive(Debug, Serialize)]
-struct Measured {
+struct OperationStats {
     operation: Operation,
     operations: u64,
     operations_per_second: f64,
@@ -27,7 +27,7 @@ struct Measured {
 
 /// CPU time and memory that processes used during the run.
 #[derive(Debug, Serialize)]
-struct Spent {
+struct ResourceStats {
     cpu_seconds: f64,
     cpu_us_per_operation: f64,
     /// CPU seconds per GiB transferred, or `None` if no object data was transferred.
@@ -35,7 +35,7 @@ struct Spent {
     rss_max_bytes: u64,
 }
 
-impl Spent {
+impl ResourceStats {
     fn new(usage: Usage, operations: u64, bytes: u64) -> Self {
         let per_operation = usage.cpu_seconds * 1e6 / operations.max(1) as f64;
         let per_gib = usage.cpu_seconds / (bytes as f64 / GIB);
@@ -68,11 +68,11 @@ pub(super) struct BenchReport {
     object_bytes: u64,
     concurrency: u32,
     seconds: f64,
-    measured: Vec<Measured>,
+    measured: Vec<OperationStats>,
     errors: BTreeMap<String, u64>,
     damage: Vec<String>,
-    client: Spent,
-    servers: Option<Spent>,
+    client: ResourceStats,
+    servers: Option<ResourceStats>,
 }
 
 fn rounded(value: f64) -> f64 {
@@ -81,13 +81,18 @@ fn rounded(value: f64) -> f64 {
 
 impl BenchReport {
     /// Builds the report for a run.
-    pub(super) fn new(args: &BenchArgs, outcome: Outcome, client: Usage, servers: Usage) -> Self {
+    pub(super) fn new(
+        args: &BenchArgs,
+        outcome: RunResults,
+        client: Usage,
+        servers: Usage,
+    ) -> Self {
         let (operations, bytes) = (outcome.operations(), outcome.bytes());
         let seconds = outcome.elapsed.as_secs_f64().max(0.001);
         let measured = outcome
             .done
             .into_iter()
-            .map(|(operation, (histogram, bytes))| Measured {
+            .map(|(operation, (histogram, bytes))| OperationStats {
                 operation,
                 operations: histogram.count(),
                 operations_per_second: rounded(histogram.count() as f64 / seconds),
@@ -103,9 +108,10 @@ impl BenchReport {
             seconds: rounded(seconds),
             measured,
             errors: outcome.errors,
-            damage: outcome.damage,
-            client: Spent::new(client, operations, bytes),
-            servers: (!args.pids.is_empty()).then(|| Spent::new(servers, operations, bytes)),
+            damage: outcome.corruptions,
+            client: ResourceStats::new(client, operations, bytes),
+            servers: (!args.pids.is_empty())
+                .then(|| ResourceStats::new(servers, operations, bytes)),
         }
     }
 
@@ -118,7 +124,7 @@ impl BenchReport {
             self.concurrency,
             self.seconds
         );
-        text.push_str(&self.figures());
+        text.push_str(&self.render_stats_table());
         for (kind, count) in &self.errors {
             text.push_str(&format!("{count} failed: {kind}\n"));
         }
@@ -132,7 +138,7 @@ impl BenchReport {
         text
     }
 
-    fn figures(&self) -> String {
+    fn render_stats_table(&self) -> String {
         let mut table = Table::new(&[
             "",
             ">Operations",

@@ -34,7 +34,7 @@ fn bucket_of(micros: u64) -> usize {
 }
 
 /// Returns the largest value that falls into a bucket.
-fn top_of(bucket: usize) -> u64 {
+fn bucket_upper_bound(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     let shift = (bucket >> PRECISION_BITS).saturating_sub(1);
     let base = bucket - (shift << PRECISION_BITS);
@@ -72,14 +72,14 @@ impl Histogram {
         self.count
     }
 
-    /// Returns the latency in microseconds at quantile `part`, which is between 0 and 1.
-    fn quantile(&self, part: f64) -> u64 {
-        let rank = ((self.count as f64 * part).ceil() as u64).max(1);
-        let mut seen = 0;
+    /// Returns the latency in microseconds at quantile `fraction`, which is between 0 and 1.
+    fn quantile(&self, fraction: f64) -> u64 {
+        let rank = ((self.count as f64 * fraction).ceil() as u64).max(1);
+        let mut cumulative = 0;
         for (bucket, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= rank {
-                return top_of(bucket).min(self.max);
+            cumulative += count;
+            if cumulative >= rank {
+                return bucket_upper_bound(bucket).min(self.max);
             }
         }
         self.max
@@ -108,10 +108,10 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{Histogram, bucket_of, top_of};
+    use super::{Histogram, bucket_of, bucket_upper_bound};
 
     #[test]
-    fn quantiles_of_a_thousand_even_latencies() {
+    fn quantiles_of_uniform_latencies() {
         let mut histogram = Histogram::new();
         for millis in 1..=1_000 {
             histogram.record(Duration::from_millis(millis));
@@ -119,17 +119,17 @@ mod tests {
 
         let found = histogram.latencies();
 
-        for (value, wanted) in
+        for (value, expected) in
             [(found.p50, 500.0), (found.p90, 900.0), (found.p99, 990.0), (found.p99_9, 999.0)]
         {
-            assert!((value - wanted).abs() <= wanted * 0.017, "{value} is not {wanted}");
+            assert!((value - expected).abs() <= expected * 0.017, "{value} is not {expected}");
         }
         assert_eq!(found.max, 1_000.0);
         assert_eq!(found.mean, 500.5);
     }
 
     #[test]
-    fn two_workers_count_as_one() {
+    fn merge_combines_samples() {
         let (mut one, mut other) = (Histogram::new(), Histogram::new());
         one.record(Duration::from_micros(10));
         other.record(Duration::from_micros(30));
@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_measured_is_no_division_by_zero() {
+    fn empty_histogram_has_zero_mean() {
         assert_eq!(Histogram::new().latencies().mean, 0.0);
     }
 
     proptest! {
         #[test]
         fn a_bucket_is_narrow_and_holds_its_values(micros in 0_u64..86_400_000_001) {
-            let top = top_of(bucket_of(micros));
+            let top = bucket_upper_bound(bucket_of(micros));
 
             prop_assert!(top >= micros);
             prop_assert!(top as f64 <= micros as f64 * 1.0157 + 1.0);

@@ -15,60 +15,64 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::{BenchArgs, run};
-use crate::cli::Output;
+use crate::cli::OutputFormat;
 use crate::cli::report::Exit;
 use crate::env::{OsClock, TokioTasks};
 use crate::http::{Environment, Limits, Listener, Server};
 
 /// Behavior of the mock bucket.
 #[derive(Clone, Copy, PartialEq)]
-enum Care {
-    Good,
-    FlipsABit,
-    IsBusy,
+enum MockBehavior {
+    Correct,
+    FlipBit,
+    Overloaded,
 }
 
 type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
 /// Returns whether the stored object satisfies the request's preconditions.
-fn is_met(headers: &HeaderMap, found: Option<&Bytes>) -> bool {
+fn preconditions_hold(headers: &HeaderMap, found: Option<&Bytes>) -> bool {
     match (headers.get("if-none-match"), headers.get("if-match")) {
         (Some(_), _) => found.is_none(),
-        (None, Some(wanted)) => found.is_some_and(|bytes| {
+        (None, Some(expected)) => found.is_some_and(|bytes| {
             let etag = format!("\"{}\"", hex::encode(Md5::digest(bytes)));
-            wanted.as_bytes() == etag.as_bytes()
+            expected.as_bytes() == etag.as_bytes()
         }),
         (None, None) => true,
     }
 }
 
-async fn answer(objects: Objects, care: Care, request: Request<Body>) -> Response<Body> {
-    let (head, body) = request.into_parts();
+async fn respond(
+    objects: Objects,
+    behavior: MockBehavior,
+    request: Request<Body>,
+) -> Response<Body> {
+    let (parts, body) = request.into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
-    let path = head.uri.path().to_owned();
-    let signed = head.headers["authorization"].to_str().unwrap().contains("Signature=");
+    let path = parts.uri.path().to_owned();
+    let signed = parts.headers["authorization"].to_str().unwrap().contains("Signature=");
     let mut objects = objects.lock();
     let found = objects.get(&path).cloned();
-    let (status, body) = match (head.method, path.matches('/').count()) {
+    let (status, body) = match (parts.method, path.matches('/').count()) {
         _ if !signed => (StatusCode::FORBIDDEN, Bytes::new()),
         (Method::HEAD, _) => (StatusCode::NOT_FOUND, Bytes::new()),
         (Method::GET, 1) => {
             let keys = "<Key>k</Key>".repeat(objects.len() - 1);
             (StatusCode::OK, Bytes::from(keys))
         }
-        (Method::PUT, _) if !is_met(&head.headers, found.as_ref()) => {
+        (Method::PUT, _) if !preconditions_hold(&parts.headers, found.as_ref()) => {
             (StatusCode::PRECONDITION_FAILED, Bytes::new())
         }
         (Method::PUT, _) => {
             objects.insert(path, bytes);
             (StatusCode::OK, Bytes::new())
         }
-        (Method::GET, _) if care == Care::IsBusy => {
+        (Method::GET, _) if behavior == MockBehavior::Overloaded => {
             (StatusCode::SERVICE_UNAVAILABLE, Bytes::from("<Code>SlowDown</Code>"))
         }
         (Method::GET, _) => found.map_or((StatusCode::NOT_FOUND, Bytes::new()), |bytes| {
             let mut bytes = BytesMut::from(&bytes[..]);
-            bytes[100] ^= u8::from(care == Care::FlipsABit);
+            bytes[100] ^= u8::from(behavior == MockBehavior::FlipBit);
             (StatusCode::OK, bytes.freeze())
         }),
         _ => {
@@ -76,12 +80,12 @@ async fn answer(objects: Objects, care: Care, request: Request<Body>) -> Respons
             (StatusCode::NO_CONTENT, Bytes::new())
         }
     };
-    let mut answer = Response::new(Body::from(body));
-    *answer.status_mut() = status;
-    answer
+    let mut response = Response::new(Body::from(body));
+    *response.status_mut() = status;
+    response
 }
 
-async fn bucket(care: Care) -> (Server, Objects) {
+async fn start_mock_bucket(behavior: MockBehavior) -> (Server, Objects) {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let environment = Environment {
         clock: Arc::new(OsClock::new()),
@@ -92,12 +96,12 @@ async fn bucket(care: Care) -> (Server, Objects) {
     let shared = Arc::clone(&objects);
     let listener = Listener::bind("test", any, Limits::default(), None).await.unwrap();
     let server =
-        listener.serve(environment, move |request| answer(Arc::clone(&shared), care, request));
+        listener.serve(environment, move |request| respond(Arc::clone(&shared), behavior, request));
     (server, objects)
 }
 
 #[derive(Parser)]
-struct Line {
+struct TestCli {
     #[command(flatten)]
     bench: BenchArgs,
 }
@@ -109,15 +113,15 @@ async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
         "bench {operation} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
          --duration 200ms --access-key-id id --secret-access-key s"
     );
-    let args = Line::parse_from(line.split_whitespace()).bench;
-    let report = run(args, Output::Json).await.unwrap();
+    let args = TestCli::parse_from(line.split_whitespace()).bench;
+    let report = run(args, OutputFormat::Json).await.unwrap();
     (serde_json::from_str(&report.text).unwrap(), report.exit)
 }
 
 #[tokio::test]
 async fn every_operation_is_measured() {
     for operation in ["put", "create", "replace", "get", "list", "delete"] {
-        let (server, _) = bucket(Care::Good).await;
+        let (server, _) = start_mock_bucket(MockBehavior::Correct).await;
 
         let (report, exit) = bench(&server, operation).await;
 
@@ -132,7 +136,7 @@ async fn every_operation_is_measured() {
 
 #[tokio::test]
 async fn conditions_are_sent() {
-    let (server, objects) = bucket(Care::Good).await;
+    let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
     // The `get` workload first writes all keys, regardless of the duration.
     bench(&server, "get").await;
 
@@ -148,7 +152,7 @@ async fn conditions_are_sent() {
 
 #[tokio::test]
 async fn a_mixed_load_reads_and_writes() {
-    let (server, _) = bucket(Care::Good).await;
+    let (server, _) = start_mock_bucket(MockBehavior::Correct).await;
 
     let (report, _) = bench(&server, "mixed").await;
 
@@ -158,8 +162,8 @@ async fn a_mixed_load_reads_and_writes() {
 }
 
 #[tokio::test]
-async fn deletes_end_when_nothing_is_left() {
-    let (server, objects) = bucket(Care::Good).await;
+async fn delete_workload_stops_after_the_last_key() {
+    let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
 
     bench(&server, "delete").await;
 
@@ -168,8 +172,8 @@ async fn deletes_end_when_nothing_is_left() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_fails_the_run_and_names_its_place() {
-    let (server, _) = bucket(Care::FlipsABit).await;
+async fn flipped_bit_fails_the_run_and_reports_its_offset() {
+    let (server, _) = start_mock_bucket(MockBehavior::FlipBit).await;
 
     let (report, exit) = bench(&server, "get").await;
 
@@ -179,8 +183,8 @@ async fn a_flipped_bit_fails_the_run_and_names_its_place() {
 }
 
 #[tokio::test]
-async fn refusals_are_counted_by_their_code() {
-    let (server, _) = bucket(Care::IsBusy).await;
+async fn errors_are_counted_by_code() {
+    let (server, _) = start_mock_bucket(MockBehavior::Overloaded).await;
 
     let (report, exit) = bench(&server, "get").await;
 

@@ -19,13 +19,13 @@ pub(super) struct Usage {
 
 impl Usage {
     /// Returns the combined usage of the processes `pids` since they started.
-    pub(super) fn of(pids: &[u32]) -> anyhow::Result<Self> {
+    pub(super) fn for_pids(pids: &[u32]) -> anyhow::Result<Self> {
         let each = pids.iter().map(|pid| read(&pid.to_string()));
         each.sum::<anyhow::Result<Self>>()
     }
 
     /// Returns the usage of the current process.
-    pub(super) fn own() -> anyhow::Result<Self> {
+    pub(super) fn for_current_process() -> anyhow::Result<Self> {
         read("self")
     }
 
@@ -80,19 +80,19 @@ mod tests {
     use crate::types::ByteCount;
 
     #[test]
-    fn the_name_of_a_process_may_hold_parentheses() {
+    fn process_name_may_contain_parentheses() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 31 11 0 0 20 0 1 0 5 0 0";
 
         assert_eq!(cpu_ticks(stat), Some(42));
     }
 
     #[test]
-    fn the_peak_is_read() {
+    fn peak_rss_is_parsed() {
         assert_eq!(rss_max("VmPeak:\t9 kB\nVmHWM:\t  2048 kB\n"), Some(ByteCount::mib(2)));
     }
 
     #[test]
     fn this_process_uses_memory() {
-        assert!(Usage::own().unwrap().rss_max > ByteCount::kib(100));
+        assert!(Usage::for_current_process().unwrap().rss_max > ByteCount::kib(100));
     }
 }

@@ -9,34 +9,34 @@ use anyhow::bail;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 
-use crate::cli::caller::Caller;
-use crate::cli::endpoints::Endpoints;
+use crate::cli::endpoints::EndpointPool;
+use crate::cli::signing::SigningArgs;
 use crate::client::{Client, ClientRequest, Condition, HttpResponse, TransportError, target};
 use crate::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
 
 /// Upper bound of the first retry delay, in milliseconds. The bound doubles with each retry, up to
-/// `PAUSE_MAX`.
-const PAUSE_FIRST: u64 = 200;
-const PAUSE_MAX: u64 = 2_000;
+/// `MAX_BACKOFF_MS`.
+const INITIAL_BACKOFF_MS: u64 = 200;
+const MAX_BACKOFF_MS: u64 = 2_000;
 /// Time for which an endpoint is skipped after it refused or dropped a connection.
-const AWAY: Duration = Duration::from_secs(1);
+const SKIP_AFTER_ERROR: Duration = Duration::from_secs(1);
 /// Time for which an endpoint is skipped after a timeout. It is long because each further attempt
 /// may cost a full timeout.
-const AWAY_MUTE: Duration = Duration::from_secs(60);
-const PATIENCE: Duration = Duration::from_secs(30);
+const SKIP_AFTER_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Outcome of a write, as far as the response shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum WriteOutcome {
     /// The write took effect.
-    Done,
+    Applied,
     /// The write had no effect, because its precondition failed (412, 404) or it conflicted with
     /// another write (409).
-    NotMet(String),
+    ConditionFailed(String),
     /// The write had no effect, because the store does not support the request or its condition.
-    NotServed(String),
+    Unsupported(String),
     /// The write may or may not have taken effect.
-    InDoubt(String),
+    Unknown(String),
 }
 
 /// Object returned by a read.
@@ -50,28 +50,28 @@ pub(super) struct Object {
 
 /// Error for a request that got no response from an endpoint.
 #[derive(Debug, thiserror::Error)]
-#[error("{via}: {silence}")]
-struct Unheard {
+#[error("{via}: {cause}")]
+struct NoResponse {
     via: String,
-    silence: TransportError,
+    cause: TransportError,
 }
 
 /// Returns whether a request was rejected because of overload, before it had any effect. S3 returns
 /// `SlowDown` in that case. A load balancer or a full listener in front of the store returns 503
 /// without an S3 error code.
-fn is_too_busy(answer: &HttpResponse) -> bool {
-    matches!(answer.kind().as_str(), "503 SlowDown" | "503")
+fn is_overloaded(response: &HttpResponse) -> bool {
+    matches!(response.kind().as_str(), "503 SlowDown" | "503")
 }
 
 /// State of an exponential backoff with a deadline.
 struct BackOff {
-    most: u64,
-    until: Monotonic,
+    max_delay_ms: u64,
+    deadline: Monotonic,
 }
 
 /// Client for one bucket that tracks the keys that it has written.
 pub(super) struct CheckClient {
-    endpoints: Endpoints,
+    endpoints: EndpointPool,
     bucket: String,
     nonce: String,
     client: Client,
@@ -86,15 +86,15 @@ impl CheckClient {
         urls: &[String],
         bucket: &str,
         nonce: &str,
-        caller: &Caller,
+        signing: &SigningArgs,
     ) -> anyhow::Result<Self> {
-        let endpoints = Endpoints::parse(urls)?;
-        let (trust, clock) = (endpoints.trust(caller), Arc::new(OsClock::new()));
+        let endpoints = EndpointPool::parse(urls)?;
+        let (trust, clock) = (endpoints.trust(signing), Arc::new(OsClock::new()));
         Ok(Self {
             endpoints,
             bucket: bucket.to_owned(),
             nonce: nonce.to_owned(),
-            client: Client::new(caller.authorization(), &trust, clock.clone(), PATIENCE)?,
+            client: Client::new(signing.authorization(), &trust, clock.clone(), REQUEST_TIMEOUT)?,
             clock,
             entropy: OsEntropy::new(),
             written: Mutex::default(),
@@ -102,8 +102,8 @@ impl CheckClient {
     }
 
     /// Returns the URL and the first error of each endpoint that has ever failed to respond.
-    pub(super) fn silent(&self) -> BTreeMap<String, String> {
-        self.endpoints.silent()
+    pub(super) fn failed_endpoints(&self) -> BTreeMap<String, String> {
+        self.endpoints.failures()
     }
 
     /// Returns a key that is unique to this run.
@@ -127,25 +127,30 @@ impl CheckClient {
             body: body.into(),
             ..ClientRequest::default()
         };
-        let answer = self.send(call).await?;
-        match answer.status.is_success() {
+        let response = self.send(call).await?;
+        match response.status.is_success() {
             true => Ok(()),
             false => bail!(
                 "cannot create bucket '{}': {}\nNext: select an existing bucket with --bucket",
                 self.bucket,
-                answer.kind()
+                response.kind()
             ),
         }
     }
 
     /// Writes `text` to `key`, subject to `condition`.
-    pub(super) async fn put(&self, key: &str, text: String, condition: Condition<'_>) -> Ending {
+    pub(super) async fn put(
+        &self,
+        key: &str,
+        text: String,
+        condition: Condition<'_>,
+    ) -> WriteOutcome {
         self.written.lock().insert(key.to_owned());
         self.write(Method::PUT, key, text, condition).await
     }
 
     /// Deletes `key`, subject to `condition`.
-    pub(super) async fn delete(&self, key: &str, condition: Condition<'_>) -> Ending {
+    pub(super) async fn delete(&self, key: &str, condition: Condition<'_>) -> WriteOutcome {
         self.write(Method::DELETE, key, String::new(), condition).await
     }
 
@@ -155,38 +160,38 @@ impl CheckClient {
         key: &str,
         text: String,
         condition: Condition<'_>,
-    ) -> Ending {
+    ) -> WriteOutcome {
         let headers = condition.header().into_iter().collect();
         let call = ClientRequest { method, target: self.target(key), headers, body: text.into() };
-        let answer = match self.send(call).await {
-            Ok(answer) => answer,
-            Err(silence) => return Ending::InDoubt(silence.to_string()),
+        let response = match self.send(call).await {
+            Ok(response) => response,
+            Err(cause) => return WriteOutcome::Unknown(cause.to_string()),
         };
-        let kind = answer.kind();
-        match answer.status {
-            status if status.is_success() => Ending::Done,
+        let kind = response.kind();
+        match response.status {
+            status if status.is_success() => WriteOutcome::Applied,
             StatusCode::PRECONDITION_FAILED | StatusCode::CONFLICT | StatusCode::NOT_FOUND => {
-                Ending::NotMet(kind)
+                WriteOutcome::ConditionFailed(kind)
             }
             status if status == StatusCode::NOT_IMPLEMENTED || status.is_client_error() => {
-                Ending::NotServed(kind)
+                WriteOutcome::Unsupported(kind)
             }
-            _ => Ending::InDoubt(kind),
+            _ => WriteOutcome::Unknown(kind),
         }
     }
 
     /// Reads `key` through any endpoint that responds.
     pub(super) async fn read(&self, key: &str) -> anyhow::Result<Option<Object>> {
-        let mut number = self.next();
-        let mut answer = self.read_via(number, key).await;
+        let mut index = self.next();
+        let mut response = self.read_via(index, key).await;
         for _ in 1..self.endpoints.count() {
-            if answer.is_ok() {
+            if response.is_ok() {
                 break;
             }
-            number = self.next();
-            answer = self.read_via(number, key).await;
+            index = self.next();
+            response = self.read_via(index, key).await;
         }
-        self.object(number, answer?)
+        self.object(index, response?)
     }
 
     /// Reads `key` through every endpoint that responds, and returns each result with the
@@ -195,46 +200,46 @@ impl CheckClient {
         &self,
         key: &str,
     ) -> anyhow::Result<Vec<(String, Option<Object>)>> {
-        let (mut shown, mut silence) = (Vec::new(), None);
-        for number in self.endpoints.answering(self.clock.monotonic()) {
-            match self.read_via(number, key).await {
-                Ok(answer) => {
-                    let via = self.endpoints.get(number).to_string();
-                    shown.push((via, self.object(number, answer)?));
+        let (mut results, mut cause) = (Vec::new(), None);
+        for index in self.endpoints.available(self.clock.monotonic()) {
+            match self.read_via(index, key).await {
+                Ok(response) => {
+                    let via = self.endpoints.get(index).to_string();
+                    results.push((via, self.object(index, response)?));
                 }
-                Err(unheard) => silence = Some(unheard),
+                Err(error) => cause = Some(error),
             }
         }
-        match silence.filter(|_| shown.is_empty()) {
-            Some(silence) => Err(silence.into()),
-            None => Ok(shown),
+        match cause.filter(|_| results.is_empty()) {
+            Some(cause) => Err(cause.into()),
+            None => Ok(results),
         }
     }
 
     /// Converts the response to a read into an object, or `None` for a 404.
-    fn object(&self, number: usize, answer: HttpResponse) -> anyhow::Result<Option<Object>> {
-        match answer.status {
+    fn object(&self, index: usize, response: HttpResponse) -> anyhow::Result<Option<Object>> {
+        match response.status {
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::OK => Ok(Some(Object {
-                etag: answer.header("etag").unwrap_or_default(),
-                text: String::from_utf8_lossy(&answer.body).into_owned(),
+                etag: response.header("etag").unwrap_or_default(),
+                text: String::from_utf8_lossy(&response.body).into_owned(),
             })),
             _ => {
-                let via = self.endpoints.get(number);
-                bail!("read via {via} failed with {}", answer.kind())
+                let via = self.endpoints.get(index);
+                bail!("read via {via} failed with {}", response.kind())
             }
         }
     }
 
     /// Reads through one endpoint. Reads have no side effects, so a 503 response is retried.
-    async fn read_via(&self, number: usize, key: &str) -> Result<HttpResponse, Unheard> {
+    async fn read_via(&self, index: usize, key: &str) -> Result<HttpResponse, NoResponse> {
         let call = ClientRequest { target: self.target(key), ..ClientRequest::default() };
         let mut back_off = self.back_off();
         loop {
-            let answer = self.ask(number, call.clone()).await?;
-            let is_later = answer.status == StatusCode::SERVICE_UNAVAILABLE;
-            if !is_later || !self.pause(&mut back_off).await {
-                return Ok(answer);
+            let response = self.send_once(index, call.clone()).await?;
+            let is_unavailable = response.status == StatusCode::SERVICE_UNAVAILABLE;
+            if !is_unavailable || !self.pause(&mut back_off).await {
+                return Ok(response);
             }
         }
     }
@@ -244,8 +249,10 @@ impl CheckClient {
         let written = std::mem::take(&mut *self.written.lock());
         for key in &written {
             match self.delete(key, Condition::None).await {
-                Ending::Done | Ending::NotMet(_) => {}
-                Ending::NotServed(kind) | Ending::InDoubt(kind) => bail!("{key}: {kind}"),
+                WriteOutcome::Applied | WriteOutcome::ConditionFailed(_) => {}
+                WriteOutcome::Unsupported(kind) | WriteOutcome::Unknown(kind) => {
+                    bail!("{key}: {kind}")
+                }
             }
         }
         Ok(())
@@ -255,10 +262,10 @@ impl CheckClient {
     pub(super) async fn remove_bucket(&self) -> anyhow::Result<()> {
         let target = target(&format!("/{}", self.bucket), &[]);
         let call = ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() };
-        let answer = self.send(call).await?;
-        match answer.status.is_success() {
+        let response = self.send(call).await?;
+        match response.status.is_success() {
             true => Ok(()),
-            false => bail!("cannot delete the bucket: {}", answer.kind()),
+            false => bail!("cannot delete the bucket: {}", response.kind()),
         }
     }
 
@@ -271,15 +278,18 @@ impl CheckClient {
     }
 
     fn back_off(&self) -> BackOff {
-        BackOff { most: PAUSE_FIRST, until: self.clock.monotonic() + PATIENCE }
+        BackOff {
+            max_delay_ms: INITIAL_BACKOFF_MS,
+            deadline: self.clock.monotonic() + REQUEST_TIMEOUT,
+        }
     }
 
     /// Sleeps before a retry. Returns `false` without sleeping if the retry would miss the
     /// deadline.
     async fn pause(&self, back_off: &mut BackOff) -> bool {
-        let pause = Duration::from_millis(self.entropy.below(back_off.most));
-        back_off.most = (back_off.most * 2).min(PAUSE_MAX);
-        let is_in_time = self.clock.monotonic() + pause < back_off.until;
+        let pause = Duration::from_millis(self.entropy.below(back_off.max_delay_ms));
+        back_off.max_delay_ms = (back_off.max_delay_ms * 2).min(MAX_BACKOFF_MS);
+        let is_in_time = self.clock.monotonic() + pause < back_off.deadline;
         if is_in_time {
             self.clock.sleep(pause).await;
         }
@@ -288,31 +298,39 @@ impl CheckClient {
 
     /// Sends a request to the next endpoint. Retries only if the request certainly had no effect,
     /// which means that it was never sent or was rejected because of overload.
-    async fn send(&self, call: ClientRequest) -> Result<HttpResponse, Unheard> {
-        let (mut back_off, mut unheard) = (self.back_off(), 0);
+    async fn send(&self, call: ClientRequest) -> Result<HttpResponse, NoResponse> {
+        let (mut back_off, mut failures) = (self.back_off(), 0);
         loop {
-            let answer = self.ask(self.next(), call.clone()).await;
-            let is_again = match &answer {
-                Ok(answer) => is_too_busy(answer) && self.pause(&mut back_off).await,
-                Err(Unheard { silence, .. }) => {
-                    unheard += 1;
-                    silence.is_unsent() && unheard < self.endpoints.count()
+            let response = self.send_once(self.next(), call.clone()).await;
+            let should_retry = match &response {
+                Ok(response) => is_overloaded(response) && self.pause(&mut back_off).await,
+                Err(NoResponse { cause, .. }) => {
+                    failures += 1;
+                    cause.is_unsent() && failures < self.endpoints.count()
                 }
             };
-            if !is_again {
-                return answer;
+            if !should_retry {
+                return response;
             }
         }
     }
 
     /// Sends a request to one endpoint without retrying.
-    async fn ask(&self, number: usize, call: ClientRequest) -> Result<HttpResponse, Unheard> {
-        let endpoint = self.endpoints.get(number);
-        self.client.ask(endpoint, call).await.map_err(|silence| {
-            let away = if matches!(silence, TransportError::TooLate(_)) { AWAY_MUTE } else { AWAY };
-            let until = self.clock.monotonic() + away;
-            self.endpoints.note_silence(number, until, &silence.to_string());
-            Unheard { via: endpoint.to_string(), silence }
+    async fn send_once(
+        &self,
+        index: usize,
+        call: ClientRequest,
+    ) -> Result<HttpResponse, NoResponse> {
+        let endpoint = self.endpoints.get(index);
+        self.client.ask(endpoint, call).await.map_err(|cause| {
+            let skip_time = if matches!(cause, TransportError::TooLate(_)) {
+                SKIP_AFTER_TIMEOUT
+            } else {
+                SKIP_AFTER_ERROR
+            };
+            let deadline = self.clock.monotonic() + skip_time;
+            self.endpoints.record_failure(index, deadline, &cause.to_string());
+            NoResponse { via: endpoint.to_string(), cause }
         })
     }
 }

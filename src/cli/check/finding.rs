@@ -34,7 +34,7 @@ impl Verdict {
 /// Importance of a checked behavior to applications that rely on conditional writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Need {
+pub(super) enum Requirement {
     /// Locks and commit protocols depend on the behavior.
     Required,
     /// The store may reject the request, but must not ignore its condition.
@@ -47,7 +47,7 @@ pub(super) struct Finding {
     /// Name of the check.
     pub(super) name: &'static str,
     /// Whether the checked behavior is required.
-    pub(super) need: Need,
+    pub(super) need: Requirement,
     /// Conclusion of the check.
     pub(super) verdict: Verdict,
     /// One-line description of the observed behavior.
@@ -56,10 +56,10 @@ pub(super) struct Finding {
 
 impl Finding {
     /// Returns whether the result is acceptable for applications that rely on conditional writes.
-    pub(super) fn is_fine(&self) -> bool {
+    pub(super) fn is_acceptable(&self) -> bool {
         match self.verdict {
             Verdict::Holds => true,
-            Verdict::NotServed => self.need == Need::Optional,
+            Verdict::NotServed => self.need == Requirement::Optional,
             Verdict::Ignored | Verdict::Broken | Verdict::Unclear => false,
         }
     }
@@ -67,16 +67,16 @@ impl Finding {
 
 /// Early end of a check, with its verdict and a one-line description of the observed behavior.
 #[derive(Debug)]
-pub(super) struct Stopped(pub(super) Verdict, pub(super) String);
+pub(super) struct CheckFailure(pub(super) Verdict, pub(super) String);
 
 /// Observation of a check that passed, or the reason why the check ended early.
-pub(super) type Seen = Result<String, Stopped>;
+pub(super) type CheckResult = Result<String, CheckFailure>;
 
 /// Converts the result of a check into a finding.
-pub(super) fn conclude(name: &'static str, need: Need, seen: Seen) -> Finding {
+pub(super) fn conclude(name: &'static str, need: Requirement, seen: CheckResult) -> Finding {
     let (verdict, seen) = match seen {
         Ok(seen) => (Verdict::Holds, seen),
-        Err(Stopped(verdict, seen)) => (verdict, seen),
+        Err(CheckFailure(verdict, seen)) => (verdict, seen),
     };
     Finding { name, need, verdict, seen }
 }

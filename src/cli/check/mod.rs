@@ -27,11 +27,11 @@ use crate::env::{Entropy, OsEntropy};
 use crate::store::raise_descriptor_limit;
 use crate::types::with_causes;
 
-use super::Output;
-use super::caller::Caller;
-use super::given;
+use super::OutputFormat;
 use super::report::{Exit, Report};
+use super::signing::SigningArgs;
 use super::table::Table;
+use super::value_parsers;
 
 use client::CheckClient;
 use finding::{Finding, Verdict};
@@ -46,7 +46,7 @@ pub(super) enum CheckCommand {
 pub(super) struct CasArgs {
     /// S3 endpoint URLs of one store; requests are spread round-robin, so concurrent writes use all
     /// of them
-    #[arg(value_name = "ENDPOINT", env = "AWS_ENDPOINT_URL", value_parser = given::text, required = true)]
+    #[arg(value_name = "ENDPOINT", env = "AWS_ENDPOINT_URL", value_parser = value_parsers::text, required = true)]
     endpoints: Vec<String>,
     /// Existing bucket to use, which is kept afterwards [default: create and delete a temporary
     /// bucket]
@@ -59,7 +59,7 @@ pub(super) struct CasArgs {
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(2..=1_024))]
     clients: u32,
     #[command(flatten)]
-    caller: Caller,
+    caller: SigningArgs,
 }
 
 /// Output of `quorate check s3-cas`.
@@ -76,20 +76,20 @@ struct CasReport {
 }
 
 /// Runs `quorate check`.
-pub(super) async fn run(command: CheckCommand, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(command: CheckCommand, output: OutputFormat) -> anyhow::Result<Report> {
     let CheckCommand::S3Cas(args) = command;
     // Each client needs its own connection.
     raise_descriptor_limit();
     let nonce = format!("{:016x}", OsEntropy::new().next_u64());
-    let own = args.bucket.is_none();
+    let is_temporary_bucket = args.bucket.is_none();
     let bucket = args.bucket.clone().unwrap_or_else(|| format!("quorate-check-{nonce}"));
     let client = CheckClient::new(&args.endpoints, &bucket, &nonce, &args.caller)?;
-    if own {
+    if is_temporary_bucket {
         client.create_bucket(&args.caller.region).await?;
     }
-    let checks = look(&client, &args).await;
+    let checks = run_checks(&client, &args).await;
     let mut cleaned = client.remove_objects().await;
-    if own && cleaned.is_ok() {
+    if is_temporary_bucket && cleaned.is_ok() {
         cleaned = client.remove_bucket().await;
     }
     if let Err(error) = cleaned {
@@ -99,22 +99,22 @@ pub(super) async fn run(command: CheckCommand, output: Output) -> anyhow::Result
         );
         drop(std::io::stderr().write_all(note.as_bytes()));
     }
-    let reliable = checks.iter().all(Finding::is_fine);
+    let reliable = checks.iter().all(Finding::is_acceptable);
     let exit = if reliable { Exit::Ok } else { Exit::Failed };
-    let silent = client.silent();
+    let silent = client.failed_endpoints();
     let report = CasReport { endpoints: args.endpoints, bucket, reliable, silent, checks };
-    Ok(Report::of(output, &report, render)?.exit(exit))
+    Ok(Report::formatted(output, &report, render)?.exit(exit))
 }
 
-async fn look(client: &CheckClient, args: &CasArgs) -> Vec<Finding> {
-    let mut found = rules::check_all(client).await;
+async fn run_checks(client: &CheckClient, args: &CasArgs) -> Vec<Finding> {
+    let mut findings = rules::check_all(client).await;
     // The races send many requests, so they are skipped if the store rejects or ignores the most
     // basic condition.
-    if found.first().is_some_and(|first| first.verdict == Verdict::Holds) {
-        found.push(races::creators(client, args.keys, args.clients).await);
-        found.push(races::counter(client, args.keys, args.clients).await);
+    if findings.first().is_some_and(|first| first.verdict == Verdict::Holds) {
+        findings.push(races::check_concurrent_creates(client, args.keys, args.clients).await);
+        findings.push(races::check_concurrent_increments(client, args.keys, args.clients).await);
     }
-    found
+    findings
 }
 
 fn render(report: &CasReport) -> String {
@@ -128,9 +128,9 @@ fn render(report: &CasReport) -> String {
             "Do NOT build locks or commit protocols on the conditional writes of these endpoints."
         }
     };
-    let passed_over = |(endpoint, cause): (&String, &String)| {
+    let skipped_line = |(endpoint, cause): (&String, &String)| {
         format!("{endpoint} was skipped at times because it did not respond: {cause}\n")
     };
-    let silent: String = report.silent.iter().map(passed_over).collect();
+    let silent: String = report.silent.iter().map(skipped_line).collect();
     format!("{}\n{silent}{conclusion}\n", table.render())
 }

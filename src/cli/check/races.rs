@@ -8,115 +8,130 @@ use futures_util::future::join_all;
 use crate::client::Condition;
 use crate::types::with_causes;
 
-use super::client::{CheckClient, Ending};
-use super::finding::{Finding, Need, Seen, Stopped, Verdict, conclude};
-use super::rules::shown;
+use super::client::{CheckClient, WriteOutcome};
+use super::finding::{CheckFailure, CheckResult, Finding, Requirement, Verdict, conclude};
+use super::rules::describe_read;
 
 /// Attempts per client for each required increment. All clients but one may lose each attempt.
-const TRIES: u64 = 4;
+const ATTEMPTS_PER_INCREMENT: u64 = 4;
 /// Maximum number of clients in the counter check. Only one client can win each increment, so more
 /// clients would reveal nothing new.
-const COUNTERS_MAX: u32 = 32;
+const MAX_COUNTER_CLIENTS: u32 = 32;
 
 /// Has the clients race to create each key, and checks that at most one of them wins.
-pub(super) async fn creators(client: &CheckClient, keys: u32, clients: u32) -> Finding {
-    conclude("racing creators", Need::Required, race(client, keys, clients).await)
+pub(super) async fn check_concurrent_creates(
+    client: &CheckClient,
+    keys: u32,
+    clients: u32,
+) -> Finding {
+    conclude("racing creators", Requirement::Required, race(client, keys, clients).await)
 }
 
-async fn race(client: &CheckClient, keys: u32, clients: u32) -> Seen {
-    let raced = |number: u32| client.key(&format!("raced/{number}"));
+async fn race(client: &CheckClient, keys: u32, clients: u32) -> CheckResult {
+    let race_key = |number: u32| client.key(&format!("raced/{number}"));
     // Each client reads first. The read opens a connection that is then reused, so the writes are
     // sent at the same time.
-    let first = raced(0);
+    let first = race_key(0);
     join_all((0..clients).map(|_| client.read(&first))).await;
-    let (mut won, mut untold) = (0, 0);
+    let (mut won, mut unacknowledged) = (0, 0);
     for number in 0..keys {
-        let key = raced(number);
-        let creators = (0..clients)
+        let key = race_key(number);
+        let writes = (0..clients)
             .map(|creator| client.put(&key, format!("creator {creator}"), Condition::Absent));
-        let endings = join_all(creators).await;
-        match judge(client, &key, &endings).await? {
-            Race::Won => won += 1,
-            Race::Untold => untold += 1,
-            Race::Open => {}
+        let outcomes = join_all(writes).await;
+        match verify_race(client, &key, &outcomes).await? {
+            RaceOutcome::Won => won += 1,
+            RaceOutcome::WonUnacknowledged => unacknowledged += 1,
+            RaceOutcome::NoWinner => {}
         }
     }
-    let had_one = won + untold;
+    let had_one = won + unacknowledged;
     match had_one {
-        0 => Err(Stopped(Verdict::Unclear, format!("no client won a race (races run: {keys})"))),
+        0 => {
+            Err(CheckFailure(Verdict::Unclear, format!("no client won a race (races run: {keys})")))
+        }
         _ => Ok(format!(
             "keys: {keys}, clients per key: {clients}, races with one winner: {had_one} \
-             ({untold} unacknowledged), without a winner: {}",
+             ({unacknowledged} unacknowledged), without a winner: {}",
             keys - had_one
         )),
     }
 }
 
 /// Outcome of the race for one key.
-enum Race {
+enum RaceOutcome {
     /// One client received a success response.
     Won,
     /// A write took effect, but its response was lost.
-    Untold,
+    WonUnacknowledged,
     /// No write is visible.
-    Open,
+    NoWinner,
 }
 
-async fn judge(client: &CheckClient, key: &str, endings: &[Ending]) -> Result<Race, Stopped> {
-    let broken = |what: String| Err(Stopped(Verdict::Broken, what));
-    let who = |wanted: fn(&Ending) -> bool| -> Vec<String> {
-        let told = endings.iter().enumerate().filter(|(_, ending)| wanted(ending));
-        told.map(|(creator, _)| format!("creator {creator}")).collect()
+async fn verify_race(
+    client: &CheckClient,
+    key: &str,
+    outcomes: &[WriteOutcome],
+) -> Result<RaceOutcome, CheckFailure> {
+    let broken = |description: String| Err(CheckFailure(Verdict::Broken, description));
+    let creators_with = |predicate: fn(&WriteOutcome) -> bool| -> Vec<String> {
+        let winner = outcomes.iter().enumerate().filter(|(_, outcome)| predicate(outcome));
+        winner.map(|(creator, _)| format!("creator {creator}")).collect()
     };
-    for ending in endings {
-        if let Ending::NotServed(kind) = ending {
-            return Err(Stopped(Verdict::NotServed, kind.clone()));
+    for outcome in outcomes {
+        if let WriteOutcome::Unsupported(kind) = outcome {
+            return Err(CheckFailure(Verdict::NotServed, kind.clone()));
         }
     }
-    let winners = who(|ending| *ending == Ending::Done);
-    let in_doubt = who(|ending| matches!(ending, Ending::InDoubt(_)));
+    let winners = creators_with(|outcome| *outcome == WriteOutcome::Applied);
+    let in_doubt = creators_with(|outcome| matches!(outcome, WriteOutcome::Unknown(_)));
     if winners.len() > 1 {
         return broken(format!("{} clients created the same key successfully", winners.len()));
     }
-    let may_stand = if winners.is_empty() { &in_doubt } else { &winners };
+    let candidates = if winners.is_empty() { &in_doubt } else { &winners };
     let reads = client.read_everywhere(key).await;
-    let reads = reads.map_err(|error| Stopped(Verdict::Unclear, with_causes(error.as_ref())))?;
+    let reads =
+        reads.map_err(|error| CheckFailure(Verdict::Unclear, with_causes(error.as_ref())))?;
     // A write with an unknown outcome may still take effect, up to the first read that returns a
     // value.
-    let mut standing: Option<(&str, &str)> = None;
+    let mut last_read: Option<(&str, &str)> = None;
     for (via, read) in &reads {
-        let found = shown(read.as_ref());
+        let found = describe_read(read.as_ref());
         let text = read.as_ref().map(|object| &*object.text);
-        if let Some((before, first)) = standing.filter(|(_, first)| text != Some(*first)) {
+        if let Some((before, first)) = last_read.filter(|(_, first)| text != Some(*first)) {
             return broken(format!(
                 "{before} returned '{first}', but {via} later returned {found}"
             ));
         }
-        let stands = match text {
-            Some(text) => may_stand.iter().any(|creator| creator == text),
+        let is_allowed = match text {
+            Some(text) => candidates.iter().any(|creator| creator == text),
             None => winners.is_empty(),
         };
-        if !stands {
-            let told = winners.first().map_or("no client", |winner| winner);
+        if !is_allowed {
+            let winner = winners.first().map_or("no client", |winner| winner);
             return broken(format!(
-                "{told} received a success response, but {via} returned {found}"
+                "{winner} received a success response, but {via} returned {found}"
             ));
         }
-        standing = text.map(|text| (&**via, text));
+        last_read = text.map(|text| (&**via, text));
     }
-    Ok(match standing {
-        _ if !winners.is_empty() => Race::Won,
-        Some(_) => Race::Untold,
-        None => Race::Open,
+    Ok(match last_read {
+        _ if !winners.is_empty() => RaceOutcome::Won,
+        Some(_) => RaceOutcome::WonUnacknowledged,
+        None => RaceOutcome::NoWinner,
     })
 }
 
 /// Has the clients increment one counter with compare-and-swap, and checks that no increment is
 /// lost.
-pub(super) async fn counter(client: &CheckClient, times: u32, clients: u32) -> Finding {
-    let clients = clients.min(COUNTERS_MAX);
-    let seen = count(client, u64::from(times), u64::from(clients)).await;
-    conclude("racing counters", Need::Required, seen)
+pub(super) async fn check_concurrent_increments(
+    client: &CheckClient,
+    times: u32,
+    clients: u32,
+) -> Finding {
+    let clients = clients.min(MAX_COUNTER_CLIENTS);
+    let observation = run_counter(client, u64::from(times), u64::from(clients)).await;
+    conclude("racing counters", Requirement::Required, observation)
 }
 
 /// Combined results of all clients in the counter check.
@@ -124,39 +139,42 @@ pub(super) async fn counter(client: &CheckClient, times: u32, clients: u32) -> F
 struct Tally {
     acknowledged: Cell<u64>,
     in_doubt: Cell<u64>,
-    lost: Cell<u64>,
+    rejected: Cell<u64>,
 }
 
-fn one_more(cell: &Cell<u64>) {
+fn increment(cell: &Cell<u64>) {
     cell.set(cell.get() + 1);
 }
 
-async fn count(client: &CheckClient, times: u64, clients: u64) -> Seen {
+async fn run_counter(client: &CheckClient, times: u64, clients: u64) -> CheckResult {
     let key = client.key("counter");
     let created = client.put(&key, "0".to_owned(), Condition::Absent).await;
-    let is_lost = matches!(created, Ending::InDoubt(_));
-    if created != Ending::Done && !(is_lost && is_zero(client, &key).await) {
-        return Err(Stopped(Verdict::Unclear, format!("cannot create the counter: {created:?}")));
+    let is_lost = matches!(created, WriteOutcome::Unknown(_));
+    if created != WriteOutcome::Applied && !(is_lost && is_zero(client, &key).await) {
+        return Err(CheckFailure(
+            Verdict::Unclear,
+            format!("cannot create the counter: {created:?}"),
+        ));
     }
     let tally = Tally::default();
-    let work = (0..clients).map(|number| raise(client, &key, (number, times), &tally));
-    for ended in join_all(work).await {
-        ended?;
+    let work = (0..clients).map(|number| run_counter_client(client, &key, (number, times), &tally));
+    for result in join_all(work).await {
+        result?;
     }
     let read = client.read(&key).await;
-    let read = read.map_err(|error| Stopped(Verdict::Unclear, with_causes(error.as_ref())))?;
-    let found = shown(read.as_ref());
+    let read = read.map_err(|error| CheckFailure(Verdict::Unclear, with_causes(error.as_ref())))?;
+    let found = describe_read(read.as_ref());
     let total = read.and_then(|object| value_of(&object.text)).unwrap_or(0);
     let (acknowledged, in_doubt) = (tally.acknowledged.get(), tally.in_doubt.get());
-    let seen = format!(
+    let observation = format!(
         "increments: {acknowledged} acknowledged, {in_doubt} with unknown outcome, {} rejected; \
          final counter: {found}",
-        tally.lost.get()
+        tally.rejected.get()
     );
     match (acknowledged..=acknowledged + in_doubt).contains(&total) {
-        false => Err(Stopped(Verdict::Broken, seen)),
-        true if acknowledged == 0 => Err(Stopped(Verdict::Unclear, seen)),
-        true => Ok(seen),
+        false => Err(CheckFailure(Verdict::Broken, observation)),
+        true if acknowledged == 0 => Err(CheckFailure(Verdict::Unclear, observation)),
+        true => Ok(observation),
     }
 }
 
@@ -167,13 +185,13 @@ async fn is_zero(client: &CheckClient, key: &str) -> bool {
 }
 
 /// Increments the counter repeatedly until all clients together have made `times` increments.
-async fn raise(
+async fn run_counter_client(
     client: &CheckClient,
     key: &str,
     (number, times): (u64, u64),
     tally: &Tally,
-) -> Result<(), Stopped> {
-    for attempt in 0..times * TRIES {
+) -> Result<(), CheckFailure> {
+    for attempt in 0..times * ATTEMPTS_PER_INCREMENT {
         if tally.acknowledged.get() >= times {
             break;
         }
@@ -183,10 +201,10 @@ async fn raise(
         // ETag.
         let text = format!("{} by client {number} in attempt {attempt}", value + 1);
         match client.put(key, text, Condition::Matches(&object.etag)).await {
-            Ending::Done => one_more(&tally.acknowledged),
-            Ending::NotMet(_) => one_more(&tally.lost),
-            Ending::InDoubt(_) => one_more(&tally.in_doubt),
-            Ending::NotServed(kind) => return Err(Stopped(Verdict::NotServed, kind)),
+            WriteOutcome::Applied => increment(&tally.acknowledged),
+            WriteOutcome::ConditionFailed(_) => increment(&tally.rejected),
+            WriteOutcome::Unknown(_) => increment(&tally.in_doubt),
+            WriteOutcome::Unsupported(kind) => return Err(CheckFailure(Verdict::NotServed, kind)),
         }
     }
     Ok(())

@@ -17,42 +17,49 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::{CheckCommand, run};
-use crate::cli::Output;
+use crate::cli::OutputFormat;
 use crate::cli::report::Exit;
 use crate::env::{Clock, OsClock, TokioTasks};
 use crate::http::{Environment, Limits, Listener, Server};
 
 /// Handling of conditions by the mock store.
 #[derive(Clone, Copy, PartialEq)]
-enum Care {
+enum MockBehavior {
     /// Evaluates the condition and applies the write atomically.
     Atomic,
     /// Ignores conditions.
     Ignores,
     /// Rejects all conditional requests.
-    Refuses,
+    Rejects,
     /// Evaluates the condition, but applies the write slightly later.
-    LooksFirst,
+    NonAtomic,
     /// Like `Atomic`, but rejects conditional deletes.
-    KeepsWhatIsThere,
+    RejectsConditionalDeletes,
     /// Like `Atomic`, but rejects every eighth write with `SlowDown`.
-    IsBusy,
+    Overloaded,
     /// Like `Atomic`, but returns an error to the winner of a race.
-    LosesAnswers,
+    LosesResponses,
 }
 
-static WRITES_OF_THE_BUSY: AtomicUsize = AtomicUsize::new(0);
+static OVERLOADED_WRITE_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 type Objects = Arc<Mutex<BTreeMap<String, (String, Bytes)>>>;
 
 /// Returns the error status for a write with these headers, or `None` if the write may proceed.
-fn refusal(care: Care, method: &Method, headers: &HeaderMap, found: Option<&str>) -> Option<u16> {
+fn rejection_status(
+    behavior: MockBehavior,
+    method: &Method,
+    headers: &HeaderMap,
+    found: Option<&str>,
+) -> Option<u16> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let (matches, differs) = (text("if-match"), text("if-none-match"));
-    if care == Care::Ignores || (matches.is_none() && differs.is_none()) {
+    if behavior == MockBehavior::Ignores || (matches.is_none() && differs.is_none()) {
         return None;
     }
-    if care == Care::Refuses || (care == Care::KeepsWhatIsThere && *method == Method::DELETE) {
+    if behavior == MockBehavior::Rejects
+        || (behavior == MockBehavior::RejectsConditionalDeletes && *method == Method::DELETE)
+    {
         return Some(501);
     }
     match (matches, differs, found) {
@@ -60,35 +67,42 @@ fn refusal(care: Care, method: &Method, headers: &HeaderMap, found: Option<&str>
         (_, Some("*"), None) => None,
         (_, Some(_), _) => Some(501),
         (Some(_), _, None) => Some(404),
-        (Some(wanted), _, Some(etag)) => (wanted != etag).then_some(412),
+        (Some(expected), _, Some(etag)) => (expected != etag).then_some(412),
         (None, None, _) => None,
     }
 }
 
-async fn answer(objects: Objects, care: Care, request: Request<Body>) -> Response<Body> {
-    let (head, body) = request.into_parts();
+async fn respond(
+    objects: Objects,
+    behavior: MockBehavior,
+    request: Request<Body>,
+) -> Response<Body> {
+    let (parts, body) = request.into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
-    let path = head.uri.path().to_owned();
+    let path = parts.uri.path().to_owned();
     let found = objects.lock().get(&path).cloned();
-    if head.method == Method::GET {
+    if parts.method == Method::GET {
         let Some((etag, bytes)) = found else {
             return reply(404, "", Bytes::new());
         };
         return reply(200, &etag, bytes);
     }
-    if care == Care::IsBusy && WRITES_OF_THE_BUSY.fetch_add(1, Ordering::Relaxed) % 8 == 7 {
+    if behavior == MockBehavior::Overloaded
+        && OVERLOADED_WRITE_COUNT.fetch_add(1, Ordering::Relaxed) % 8 == 7
+    {
         return reply(503, "", Bytes::from("<Code>SlowDown</Code>"));
     }
     let etag = found.map(|(etag, _)| etag);
-    if let Some(status) = refusal(care, &head.method, &head.headers, etag.as_deref()) {
+    if let Some(status) = rejection_status(behavior, &parts.method, &parts.headers, etag.as_deref())
+    {
         return reply(status, "", Bytes::from("<Code>No</Code>"));
     }
-    if care == Care::LooksFirst {
+    if behavior == MockBehavior::NonAtomic {
         OsClock::new().sleep(Duration::from_millis(2)).await;
     }
-    let is_lost = care == Care::LosesAnswers && path.contains("/raced/");
+    let is_lost = behavior == MockBehavior::LosesResponses && path.contains("/raced/");
     let mut objects = objects.lock();
-    let is_put = head.method == Method::PUT;
+    let is_put = parts.method == Method::PUT;
     if is_put {
         let etag = format!("\"{}\"", hex::encode(&bytes));
         objects.insert(path, (etag, bytes));
@@ -99,11 +113,11 @@ async fn answer(objects: Objects, care: Care, request: Request<Body>) -> Respons
 }
 
 fn reply(status: u16, etag: &str, body: Bytes) -> Response<Body> {
-    let answer = Response::builder().status(StatusCode::from_u16(status).unwrap());
-    answer.header("etag", etag).body(Body::from(body)).unwrap()
+    let builder = Response::builder().status(StatusCode::from_u16(status).unwrap());
+    builder.header("etag", etag).body(Body::from(body)).unwrap()
 }
 
-async fn store(care: Care) -> (Server, Objects) {
+async fn start_mock_store(behavior: MockBehavior) -> (Server, Objects) {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let environment = Environment {
         clock: Arc::new(OsClock::new()),
@@ -114,12 +128,12 @@ async fn store(care: Care) -> (Server, Objects) {
     let shared = Arc::clone(&objects);
     let listener = Listener::bind("test", any, Limits::default(), None).await.unwrap();
     let server =
-        listener.serve(environment, move |request| answer(Arc::clone(&shared), care, request));
+        listener.serve(environment, move |request| respond(Arc::clone(&shared), behavior, request));
     (server, objects)
 }
 
 #[derive(Parser)]
-struct Line {
+struct TestCli {
     #[command(subcommand)]
     check: CheckCommand,
 }
@@ -130,8 +144,8 @@ async fn report(urls: &[String]) -> (Value, Exit) {
         "check s3-cas {} --bucket b --keys 5 --clients 4 --access-key-id id --secret-access-key s",
         urls.join(" ")
     );
-    let command = Line::parse_from(line.split_whitespace()).check;
-    let report = run(command, Output::Json).await.unwrap();
+    let command = TestCli::parse_from(line.split_whitespace()).check;
+    let report = run(command, OutputFormat::Json).await.unwrap();
     let value: Value = serde_json::from_str(&report.text).unwrap();
     assert_eq!(value["reliable"], report.exit == Exit::Ok);
     (value, report.exit)
@@ -152,8 +166,8 @@ async fn check(servers: &[&Server]) -> (BTreeMap<String, String>, Exit) {
 }
 
 #[tokio::test]
-async fn a_store_that_heeds_conditions_passes_and_is_left_as_it_was() {
-    let (server, objects) = store(Care::Atomic).await;
+async fn atomic_store_passes_and_is_cleaned_up() {
+    let (server, objects) = start_mock_store(MockBehavior::Atomic).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -164,8 +178,8 @@ async fn a_store_that_heeds_conditions_passes_and_is_left_as_it_was() {
 }
 
 #[tokio::test]
-async fn a_store_that_ignores_conditions_is_told_so_before_any_race() {
-    let (server, _) = store(Care::Ignores).await;
+async fn ignored_conditions_fail_before_the_races() {
+    let (server, _) = start_mock_store(MockBehavior::Ignores).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -175,8 +189,8 @@ async fn a_store_that_ignores_conditions_is_told_so_before_any_race() {
 }
 
 #[tokio::test]
-async fn a_store_that_refuses_conditions_is_safe_and_useless() {
-    let (server, _) = store(Care::Refuses).await;
+async fn store_without_conditional_writes_fails_as_unsupported() {
+    let (server, _) = start_mock_store(MockBehavior::Rejects).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -186,8 +200,8 @@ async fn a_store_that_refuses_conditions_is_safe_and_useless() {
 }
 
 #[tokio::test]
-async fn conditions_that_are_judged_before_the_write_lose_races() {
-    let (server, _) = store(Care::LooksFirst).await;
+async fn non_atomic_conditions_fail_the_races() {
+    let (server, _) = start_mock_store(MockBehavior::NonAtomic).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -198,9 +212,9 @@ async fn conditions_that_are_judged_before_the_write_lose_races() {
 }
 
 #[tokio::test]
-async fn endpoints_that_share_nothing_are_found_out() {
-    let (first, _) = store(Care::Atomic).await;
-    let (second, _) = store(Care::Atomic).await;
+async fn independent_endpoints_are_detected() {
+    let (first, _) = start_mock_store(MockBehavior::Atomic).await;
+    let (second, _) = start_mock_store(MockBehavior::Atomic).await;
 
     let (verdicts, exit) = check(&[&first, &second]).await;
 
@@ -209,8 +223,8 @@ async fn endpoints_that_share_nothing_are_found_out() {
 }
 
 #[tokio::test]
-async fn one_can_do_without_conditional_deletions() {
-    let (server, _) = store(Care::KeepsWhatIsThere).await;
+async fn conditional_deletes_are_optional() {
+    let (server, _) = start_mock_store(MockBehavior::RejectsConditionalDeletes).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -219,8 +233,8 @@ async fn one_can_do_without_conditional_deletions() {
 }
 
 #[tokio::test]
-async fn what_is_refused_for_the_load_is_asked_for_again() {
-    let (server, _) = store(Care::IsBusy).await;
+async fn overload_rejections_are_retried() {
+    let (server, _) = start_mock_store(MockBehavior::Overloaded).await;
 
     let (verdicts, exit) = check(&[&server]).await;
 
@@ -228,8 +242,8 @@ async fn what_is_refused_for_the_load_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_dead_endpoint_is_passed_over_and_named() {
-    let (server, _) = store(Care::Atomic).await;
+async fn dead_endpoint_is_skipped_and_reported() {
+    let (server, _) = start_mock_store(MockBehavior::Atomic).await;
     // No server listens on this port.
     let dead = "http://127.0.0.1:1".to_owned();
 
@@ -240,8 +254,8 @@ async fn a_dead_endpoint_is_passed_over_and_named() {
 }
 
 #[tokio::test]
-async fn who_has_won_and_was_not_told_counts_as_the_winner() {
-    let (server, _) = store(Care::LosesAnswers).await;
+async fn unacknowledged_write_counts_as_the_winner() {
+    let (server, _) = start_mock_store(MockBehavior::LosesResponses).await;
 
     let (report, exit) = report(&[url(&server)]).await;
 

@@ -9,14 +9,14 @@ use clap::Args;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 
-use crate::cli::caller::Caller;
-use crate::cli::client::{in_doubt, unheard};
-use crate::cli::endpoints::Endpoints;
-use crate::cli::given;
+use crate::cli::client::{transport_error, unknown_outcome_note};
+use crate::cli::endpoints::EndpointPool;
+use crate::cli::signing::SigningArgs;
+use crate::cli::value_parsers;
 use crate::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 use crate::env::OsClock;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Endpoint and credential flags for the key-value API.
 #[derive(Args, Debug)]
@@ -25,19 +25,19 @@ pub(super) struct ClientArgs {
     #[arg(
         long,
         env = "QUORATE_KV_URL",
-        value_parser = given::text,
+        value_parser = value_parsers::text,
         default_value = "http://127.0.0.1:9004",
         value_name = "URL"
     )]
     endpoint: String,
     #[command(flatten)]
-    caller: Caller,
+    caller: SigningArgs,
 }
 
 /// Error response from the key-value API.
 #[derive(Debug, Deserialize, thiserror::Error)]
 #[error("{message} ({code}, request {request_id}){doubt}")]
-pub(super) struct Refusal {
+pub(super) struct KvApiError {
     /// Stable error code.
     pub(super) code: String,
     message: String,
@@ -50,21 +50,21 @@ pub(super) struct Refusal {
     doubt: String,
 }
 
-impl Refusal {
+impl KvApiError {
     /// Parses the response to a `method` request as an API error. Returns `None` if the body has
     /// another format.
-    fn read(answer: &HttpResponse, method: &Method) -> Option<Self> {
-        let refusal = serde_json::from_slice::<Self>(&answer.body).ok()?;
-        let doubt = match answer.header("x-quorate-outcome").as_deref() {
-            Some("unknown") => in_doubt(method).to_owned(),
+    fn from_response(response: &HttpResponse, method: &Method) -> Option<Self> {
+        let api_error = serde_json::from_slice::<Self>(&response.body).ok()?;
+        let doubt = match response.header("x-quorate-outcome").as_deref() {
+            Some("unknown") => unknown_outcome_note(method).to_owned(),
             _ => String::new(),
         };
-        Some(Self { context: answer.header("x-quorate-context"), doubt, ..refusal })
+        Some(Self { context: response.header("x-quorate-context"), doubt, ..api_error })
     }
 }
 
 /// Request to the key-value API.
-pub(super) struct Asked<'a> {
+pub(super) struct KvRequest<'a> {
     /// HTTP method.
     pub(super) method: Method,
     /// Bucket name.
@@ -81,45 +81,45 @@ pub(super) struct Asked<'a> {
 
 /// Client for the key-value API of one node.
 pub(super) struct KvClient {
-    endpoints: Endpoints,
+    endpoints: EndpointPool,
     client: Client,
 }
 
 impl KvClient {
     /// Creates a client from the command-line flags.
     pub(super) fn new(args: &ClientArgs) -> anyhow::Result<Self> {
-        let endpoints = Endpoints::parse(std::slice::from_ref(&args.endpoint))?;
+        let endpoints = EndpointPool::parse(std::slice::from_ref(&args.endpoint))?;
         let trust = endpoints.trust(&args.caller);
         let clock = Arc::new(OsClock::new());
-        let client = Client::new(args.caller.authorization(), &trust, clock, PATIENCE)?;
+        let client = Client::new(args.caller.authorization(), &trust, clock, REQUEST_TIMEOUT)?;
         Ok(Self { endpoints, client })
     }
 
     /// Sends a request and returns the response if its status is 2xx or 300 (siblings).
-    pub(super) async fn ask(&self, asked: Asked<'_>) -> anyhow::Result<HttpResponse> {
-        let (endpoint, method) = (self.endpoints.get(0), &asked.method);
+    pub(super) async fn send(&self, request: KvRequest<'_>) -> anyhow::Result<HttpResponse> {
+        let (endpoint, method) = (self.endpoints.get(0), &request.method);
         let query: Vec<(&str, &str)> =
-            asked.query.iter().map(|(name, value)| (*name, value.as_str())).collect();
+            request.query.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut headers = vec![("accept", "application/json".to_owned())];
-        headers.extend(asked.base.header());
+        headers.extend(request.base.header());
         let call = ClientRequest {
             method: method.clone(),
-            target: target(&format!("/kv/v1/{}/{}", asked.bucket, asked.key), &query),
+            target: target(&format!("/kv/v1/{}/{}", request.bucket, request.key), &query),
             headers,
-            body: asked.value.into(),
+            body: request.value.into(),
         };
-        let answer = self.client.ask(endpoint, call).await.map_err(|silence| {
+        let response = self.client.ask(endpoint, call).await.map_err(|error| {
             let next = "select a running node with --endpoint or QUORATE_KV_URL";
-            unheard(&silence, (endpoint, method), ("the key-value API", next))
+            transport_error(&error, (endpoint, method), ("the key-value API", next))
         })?;
-        if answer.status.is_success() || answer.status == StatusCode::MULTIPLE_CHOICES {
-            return Ok(answer);
+        if response.status.is_success() || response.status == StatusCode::MULTIPLE_CHOICES {
+            return Ok(response);
         }
-        match Refusal::read(&answer, method) {
-            Some(refusal) => Err(refusal.into()),
+        match KvApiError::from_response(&response, method) {
+            Some(api_error) => Err(api_error.into()),
             None => bail!(
                 "{endpoint} returned {}; check that this URL points to the key-value API",
-                answer.status
+                response.status
             ),
         }
     }
@@ -129,23 +129,23 @@ impl KvClient {
 mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
-    use super::{HttpResponse, Refusal};
+    use super::{HttpResponse, KvApiError};
 
     #[test]
-    fn a_write_that_may_have_happened_is_not_just_said_to_have_failed() {
-        let told = |outcome: &'static str| {
+    fn write_with_unknown_outcome_is_reported_as_such() {
+        let message_for = |outcome: &'static str| {
             let name = HeaderName::from_static("x-quorate-outcome");
             let headers = HeaderMap::from_iter([(name, HeaderValue::from_static(outcome))]);
             let body = br#"{"code": "unavailable", "message": "too few", "request_id": "1"}"#;
-            let answer = HttpResponse {
+            let response = HttpResponse {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 headers,
                 body: body.as_slice().into(),
             };
-            Refusal::read(&answer, &Method::PUT).unwrap().to_string()
+            KvApiError::from_response(&response, &Method::PUT).unwrap().to_string()
         };
 
-        assert!(told("unknown").contains("may still take effect"));
-        assert!(!told("none").contains("may still take effect"));
+        assert!(message_for("unknown").contains("may still take effect"));
+        assert!(!message_for("none").contains("may still take effect"));
     }
 }

@@ -17,14 +17,14 @@ use crate::client::{HttpResponse, KvPrecondition};
 use crate::replication::Level;
 use crate::types::counted;
 
-use super::Output;
+use super::OutputFormat;
 use super::report::{Exit, Report};
-use super::table::{Table, moment};
+use super::table::{Table, format_time};
 
-use client::{Asked, ClientArgs, KvClient, Refusal};
+use client::{ClientArgs, KvApiError, KvClient, KvRequest};
 
 /// Maximum number of entries requested per page of a listing.
-const PAGE: usize = 1_000;
+const PAGE_SIZE: usize = 1_000;
 /// Maximum number of characters shown for each sibling value.
 const PREVIEW_CHARS: usize = 48;
 
@@ -145,7 +145,7 @@ struct Value {
 
 /// Result of a write.
 #[derive(Serialize)]
-struct Written {
+struct WriteResult {
     siblings: u64,
     context: Option<String>,
     level: Option<String>,
@@ -168,11 +168,11 @@ enum Entry {
 }
 
 /// Runs `quorate kv`.
-pub(super) async fn run(command: KvCommand, output: Output) -> anyhow::Result<Report> {
+pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Result<Report> {
     match command {
         KvCommand::Get { key, reads } => get(&key, &reads, output).await,
         KvCommand::Put { key, value, file, if_absent, writes } => {
-            let value = value_of(value, file)?;
+            let value = read_value(value, file)?;
             let query = level_query(writes.level, None, writes.w);
             let base =
                 if if_absent { KvPrecondition::Nothing } else { writes.context.as_deref().into() };
@@ -194,7 +194,7 @@ fn level_query(level: Option<Level>, r: Option<u8>, w: Option<u8>) -> Vec<(&'sta
     [level, r, w].into_iter().flatten().collect()
 }
 
-fn value_of(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Bytes> {
+fn read_value(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Bytes> {
     if let Some(file) = file {
         let read = std::fs::read(&file);
         return Ok(read.with_context(|| format!("cannot read '{}'", file.display()))?.into());
@@ -210,9 +210,9 @@ fn value_of(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Byte
     }
 }
 
-async fn get(key: &KeyArgs, reads: &ReadArgs, output: Output) -> anyhow::Result<Report> {
+async fn get(key: &KeyArgs, reads: &ReadArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let client = KvClient::new(&key.client)?;
-    let asked = Asked {
+    let request = KvRequest {
         method: Method::GET,
         bucket: &key.bucket,
         key: &key.key,
@@ -220,15 +220,15 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: Output) -> anyhow::Result<
         base: KvPrecondition::Anything,
         value: Bytes::new(),
     };
-    let answer = match client.ask(asked).await {
-        Ok(answer) => answer,
-        Err(error) => return absent(error, output),
+    let response = match client.send(request).await {
+        Ok(response) => response,
+        Err(error) => return handle_read_error(error, output),
     };
-    let values: Values = serde_json::from_slice(&answer.body)
+    let values: Values = serde_json::from_slice(&response.body)
         .context("cannot parse the response; the node may run a different release")?;
     let exit = if values.siblings.len() > 1 { Exit::Warn } else { Exit::Ok };
     match (output, values.siblings.as_slice()) {
-        (Output::Table, [one]) => {
+        (OutputFormat::Table, [one]) => {
             // The value is written as raw bytes, because it may not be text.
             let bytes = STANDARD
                 .decode(&one.value)
@@ -236,24 +236,27 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: Output) -> anyhow::Result<
             std::io::stdout().write_all(&bytes).context("cannot write to stdout")?;
             Ok(Report::text(""))
         }
-        _ => Ok(Report::of(output, &values, |values| side_by_side(key, values))?.exit(exit)),
+        _ => {
+            Ok(Report::formatted(output, &values, |values| render_siblings(key, values))?
+                .exit(exit))
+        }
     }
 }
 
 /// Handles a failed read. With JSON output, a missing key is reported as an empty value list with
 /// the context of its deletion.
-fn absent(error: anyhow::Error, output: Output) -> anyhow::Result<Report> {
-    match error.downcast_ref::<Refusal>() {
-        Some(refusal) if refusal.code == "no_such_key" && output == Output::Json => {
-            let context = refusal.context.clone();
+fn handle_read_error(error: anyhow::Error, output: OutputFormat) -> anyhow::Result<Report> {
+    match error.downcast_ref::<KvApiError>() {
+        Some(api_error) if api_error.code == "no_such_key" && output == OutputFormat::Json => {
+            let context = api_error.context.clone();
             let values = Values { context, siblings: Vec::new(), deletions: 0 };
-            Ok(Report::of(output, &values, |_| String::new())?.exit(Exit::Failed))
+            Ok(Report::formatted(output, &values, |_| String::new())?.exit(Exit::Failed))
         }
         _ => Err(error),
     }
 }
 
-fn side_by_side(key: &KeyArgs, values: &Values) -> String {
+fn render_siblings(key: &KeyArgs, values: &Values) -> String {
     let mut table = Table::new(&["Value", ">Bytes", "Written", "Dot"]);
     for value in &values.siblings {
         table.row([
@@ -276,12 +279,12 @@ fn side_by_side(key: &KeyArgs, values: &Values) -> String {
             .as_deref()
             .unwrap_or("unavailable because it is too long; delete the key first"),
         key.bucket,
-        quoted(&key.key),
+        shell_quote(&key.key),
     )
 }
 
 /// Quotes `text` as a single shell word.
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
     match text.bytes().all(is_plain) {
         true => text.to_owned(),
@@ -291,7 +294,7 @@ fn quoted(text: &str) -> String {
 
 /// Escapes control characters in `key`, because a key written by another client could contain
 /// terminal escape sequences.
-fn shown(key: &str) -> String {
+fn escape_key(key: &str) -> String {
     match key.chars().any(char::is_control) {
         true => key.escape_debug().to_string(),
         false => key.to_owned(),
@@ -315,7 +318,7 @@ fn preview(value: &str) -> String {
 /// Formats the time of an HLC timestamp, whose first component is in Unix milliseconds.
 fn written_at(stamp: &str) -> String {
     let millis = stamp.split('.').next().and_then(|millis| millis.parse().ok());
-    millis.map(moment).unwrap_or_default()
+    millis.map(format_time).unwrap_or_default()
 }
 
 async fn write(
@@ -323,18 +326,18 @@ async fn write(
     (method, query): (Method, Vec<(&'static str, String)>),
     base: KvPrecondition<'_>,
     value: Bytes,
-    output: Output,
+    output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (bucket, name) = (key.bucket.as_str(), key.key.as_str());
-    let asked = Asked { method, bucket, key: name, query, base, value };
-    let answer = KvClient::new(&key.client)?.ask(asked).await?;
-    let written = written(&answer);
-    Report::of(output, &written, |written| {
+    let request = KvRequest { method, bucket, key: name, query, base, value };
+    let response = KvClient::new(&key.client)?.send(request).await?;
+    let write_result = write_result(&response);
+    Report::formatted(output, &write_result, |write_result| {
         // If the response has a context, the new value is the only live value. Any other siblings
         // are tombstones.
-        let others = match written.context {
+        let others = match write_result.context {
             Some(_) => 0,
-            None => written.siblings.saturating_sub(1),
+            None => write_result.siblings.saturating_sub(1),
         };
         match others {
             0 => "Done.\n".to_owned(),
@@ -342,23 +345,23 @@ async fn write(
                 "Done. The key also has {}.\n\
                  Next: quorate kv get {bucket} {}\n",
                 counted(others, "concurrent value"),
-                quoted(name)
+                shell_quote(name)
             ),
         }
     })
 }
 
-fn written(answer: &HttpResponse) -> Written {
-    let siblings = answer.header("x-quorate-siblings").and_then(|text| text.parse().ok());
-    Written {
+fn write_result(response: &HttpResponse) -> WriteResult {
+    let siblings = response.header("x-quorate-siblings").and_then(|text| text.parse().ok());
+    WriteResult {
         siblings: siblings.unwrap_or(1),
-        context: answer.header("x-quorate-context"),
-        level: answer.header("x-quorate-level"),
-        degraded: answer.header("x-quorate-degraded").is_some(),
+        context: response.header("x-quorate-context"),
+        level: response.header("x-quorate-level"),
+        degraded: response.header("x-quorate-degraded").is_some(),
     }
 }
 
-async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
+async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let client = KvClient::new(&args.client)?;
     let mut all = Page { bucket: args.bucket.clone(), entries: Vec::new(), next: None };
     let mut start = args.after.clone().map(|after| ("after", after));
@@ -366,13 +369,16 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
         bail!("--limit must be at least 1");
     }
     while all.entries.len() < args.limit {
-        let left = args.limit - all.entries.len();
+        let remaining = args.limit - all.entries.len();
         let mut query = level_query(args.reads.level, args.reads.r, None);
-        query.extend([("prefix", args.prefix.clone()), ("limit", left.min(PAGE).to_string())]);
+        query.extend([
+            ("prefix", args.prefix.clone()),
+            ("limit", remaining.min(PAGE_SIZE).to_string()),
+        ]);
         query.extend(args.delimiter.clone().map(|delimiter| ("delimiter", delimiter)));
         query.extend(start.take());
         query.retain(|(_, value)| !value.is_empty());
-        let asked = Asked {
+        let request = KvRequest {
             method: Method::GET,
             bucket: &args.bucket,
             key: "",
@@ -380,8 +386,8 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
             base: KvPrecondition::Anything,
             value: Bytes::new(),
         };
-        let answer = client.ask(asked).await?;
-        let page: Page = serde_json::from_slice(&answer.body)
+        let response = client.send(request).await?;
+        let page: Page = serde_json::from_slice(&response.body)
             .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
         all.next.clone_from(&page.next);
@@ -390,7 +396,7 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
             None => break,
         }
     }
-    Report::of(output, &all, |all| render(args, all))
+    Report::formatted(output, &all, |all| render(args, all))
 }
 
 fn render(args: &ListArgs, page: &Page) -> String {
@@ -404,17 +410,17 @@ fn render(args: &ListArgs, page: &Page) -> String {
         match entry {
             Entry::Prefix { prefix } => {
                 last = prefix;
-                table.row([shown(prefix)]);
+                table.row([escape_key(prefix)]);
             }
             Entry::Key { key, siblings, bytes, stamp } => {
                 last = key;
-                let written = written_at(stamp);
-                table.row([shown(key), siblings.to_string(), bytes.to_string(), written]);
+                let write_result = written_at(stamp);
+                table.row([escape_key(key), siblings.to_string(), bytes.to_string(), write_result]);
             }
         }
     }
     let more = match page.next {
-        Some(_) if shown(last) != last => {
+        Some(_) if escape_key(last) != last => {
             "More keys exist. Increase --limit to list them.\n".to_owned()
         }
         Some(_) => format!("More keys exist. Next: {}\n", list_after(args, last)),
@@ -438,8 +444,8 @@ fn list_after(args: &ListArgs, last: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        Entry, KeyArgs, ListArgs, Page, Value, Values, preview, quoted, render, shown,
-        side_by_side, written_at,
+        Entry, KeyArgs, ListArgs, Page, Value, Values, escape_key, preview, render,
+        render_siblings, shell_quote, written_at,
     };
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
@@ -452,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn siblings_are_shown_with_what_to_do_next() {
+    fn siblings_are_shown_with_the_next_step() {
         let value = |text: &str| Value {
             value: STANDARD.encode(text),
             bytes: 4,
@@ -466,7 +472,7 @@ mod tests {
             deletions: 0,
         };
 
-        let text = side_by_side(&key(), &values);
+        let text = render_siblings(&key(), &values);
 
         for part in ["2 values of 'k'", "left", "right", "2015-10-21", "CTX", "quorate kv put b k"]
         {
@@ -475,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_page_is_one_of_the_same_list() {
+    fn next_page_command_keeps_the_list_options() {
         let command = ListArgs::augment_args(Command::new("test"));
         let line = "test b --prefix it's/ --delimiter / --access-key-id i --secret-access-key s";
         let args = ListArgs::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
@@ -489,15 +495,15 @@ mod tests {
     }
 
     #[test]
-    fn keys_neither_steer_the_terminal_nor_the_shell() {
-        assert_eq!(shown("a\u{1b}[2J\nb"), r"a\u{1b}[2J\nb");
-        assert_eq!(shown("ü b"), "ü b");
-        assert_eq!(quoted("a;b's"), r"'a;b'\''s'");
-        assert_eq!(quoted("a/b.c"), "a/b.c");
+    fn keys_are_escaped_for_terminal_and_shell() {
+        assert_eq!(escape_key("a\u{1b}[2J\nb"), r"a\u{1b}[2J\nb");
+        assert_eq!(escape_key("ü b"), "ü b");
+        assert_eq!(shell_quote("a;b's"), r"'a;b'\''s'");
+        assert_eq!(shell_quote("a/b.c"), "a/b.c");
     }
 
     #[test]
-    fn values_that_are_no_plain_text_do_not_reach_the_terminal() {
+    fn unprintable_values_are_not_previewed() {
         assert_eq!(preview(&STANDARD.encode([0xff, 0xfe])), "(binary)");
         assert_eq!(preview(&STANDARD.encode("\x1b[31mred")), "(contains control characters)");
         assert_eq!(preview(&STANDARD.encode("x".repeat(60))).chars().count(), 49);

@@ -13,11 +13,11 @@ use async_trait::async_trait;
 use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
-    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, Holding, InitReport,
-    InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LayoutChange, LocateQuery,
-    Location, NOBODY, PartitionsReport, RepairReport, RepairRequest, Replica, RetireReport,
-    RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest,
-    TrafficReport, WorkersReport,
+    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport, InitRequest,
+    KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LayoutChange, LocateQuery, Location,
+    OPERATOR_OWNER_ID, PartitionsReport, RepairReport, RepairRequest, Replica, ReplicaContent,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
+    SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{SecretChange, SecretReport};
@@ -36,36 +36,36 @@ use crate::s3::Health;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
-use super::traffic::Traffic;
+use super::traffic::TrafficHistory;
 
 /// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
-const VOTE_AWAITED: Duration = Duration::from_secs(5);
+const VOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The admin API's handle to a running node.
-pub(in crate::node) struct Control {
+pub(in crate::node) struct AdminBackend {
     pub(in crate::node) node: Arc<Node>,
     pub(in crate::node) partitions: PartitionCount,
     pub(in crate::node) default_level: Level,
     /// Number of other nodes listed in `cluster.peers`.
-    pub(in crate::node) others: usize,
+    pub(in crate::node) other_peer_count: usize,
     /// Whether the node has finished creating the root credential and the initial buckets, or has
     /// stopped waiting for them.
-    pub(in crate::node) has_begun: AtomicBool,
+    pub(in crate::node) is_provisioned: AtomicBool,
     pub(in crate::node) started: Monotonic,
-    pub(in crate::node) traffic: Traffic,
+    pub(in crate::node) traffic: TrafficHistory,
     pub(in crate::node) secrets: Secrets,
     pub(in crate::node) peers: Arc<PeerReadiness>,
 }
 
 /// The buckets, grants and quota of each bucket owner.
 #[derive(Default)]
-struct Belongings {
+struct OwnerResources {
     buckets: BTreeMap<OwnerId, Vec<String>>,
     grants: BTreeMap<OwnerId, Vec<GrantInfo>>,
     quotas: BTreeMap<OwnerId, Quota>,
 }
 
-impl Belongings {
+impl OwnerResources {
     fn key_info(&self, credential: &Credential) -> KeyInfo {
         let quota = self.quotas.get(&credential.owner).copied().unwrap_or_default();
         KeyInfo {
@@ -80,9 +80,9 @@ impl Belongings {
     }
 }
 
-impl Control {
+impl AdminBackend {
     /// Converts a registry error into an admin API error.
-    pub(super) fn refusal(&self, error: RegistryError) -> AdminError {
+    pub(super) fn registry_error(&self, error: RegistryError) -> AdminError {
         let kind = match error {
             RegistryError::NoSuchBucket | RegistryError::NoSuchCredential => ErrorKind::NotFound,
             RegistryError::BucketTaken
@@ -94,11 +94,11 @@ impl Control {
             RegistryError::Unavailable { .. } => ErrorKind::Unavailable,
             _ => ErrorKind::Internal,
         };
-        self.failure(kind, &error)
+        self.admin_error(kind, &error)
     }
 
     /// Converts a catalog error into an admin API error.
-    pub(super) fn untold(&self, error: CatalogError) -> AdminError {
+    pub(super) fn catalog_error(&self, error: CatalogError) -> AdminError {
         let kind = match error {
             CatalogError::NoSuchBucket | CatalogError::NoSuchKey => ErrorKind::NotFound,
             CatalogError::BucketChanging => ErrorKind::Conflict,
@@ -108,20 +108,20 @@ impl Control {
             }
             _ => ErrorKind::Internal,
         };
-        self.failure(kind, &error)
+        self.admin_error(kind, &error)
     }
 
-    pub(super) fn failure(&self, kind: ErrorKind, error: &dyn std::error::Error) -> AdminError {
-        let failure = AdminError::new(kind, error.to_string());
+    pub(super) fn admin_error(&self, kind: ErrorKind, error: &dyn std::error::Error) -> AdminError {
+        let admin_error = AdminError::new(kind, error.to_string());
         match kind {
-            ErrorKind::Unavailable => failure.next("quorate status"),
-            _ => failure,
+            ErrorKind::Unavailable => admin_error.next("quorate status"),
+            _ => admin_error,
         }
     }
 
     /// Returns the reason why this node cannot serve requests, if there is one.
-    pub(in crate::node) fn obstacle(&self) -> Option<String> {
-        self.no_member().or_else(|| {
+    pub(in crate::node) fn unavailable_reason(&self) -> Option<String> {
+        self.non_member_reason().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
             stopped.or_else(|| self.node.directory.unready())
         })
@@ -132,11 +132,11 @@ impl Control {
     /// A rolling restart must not proceed to the next node until this node counts toward majorities
     /// again. The wait is bounded, so a node whose peers are down still serves the requests that it
     /// can.
-    fn awaits_vote(&self) -> Option<String> {
+    fn vote_wait_reason(&self) -> Option<String> {
         let since = self.peers.connected().unwrap_or(self.started);
-        let is_new = self.node.seams.clock.monotonic().since(since) < VOTE_AWAITED;
-        let awaits = is_new && !*self.node.membership.confirmed().borrow();
-        awaits.then(|| {
+        let is_starting = self.node.seams.clock.monotonic().since(since) < VOTE_WAIT_MAX;
+        let is_waiting = is_starting && !*self.node.membership.confirmed().borrow();
+        is_waiting.then(|| {
             "the other members have not confirmed yet that this node's data directory is current".to_owned()
         })
     }
@@ -148,8 +148,8 @@ impl Control {
         })
     }
 
-    fn belongings(&self) -> Belongings {
-        let mut all = Belongings::default();
+    fn owner_resources(&self) -> OwnerResources {
+        let mut all = OwnerResources::default();
         for credential in self.node.directory.credentials() {
             if let Some((_, quota)) = self.node.directory.quota_of(&credential.owner) {
                 all.quotas.insert(credential.owner.clone(), quota);
@@ -183,7 +183,7 @@ impl Control {
 
     fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
         let nodes = self.node.membership.holder().current().map_or(0, |l| l.storage_nodes());
-        let owners = usize::from(bucket.n).min(nodes.max(1));
+        let replicas = usize::from(bucket.n).min(nodes.max(1));
         BucketInfo {
             name: bucket.name.to_string(),
             id: bucket.id,
@@ -193,11 +193,11 @@ impl Control {
             kv: bucket.settings.kv,
             epoch: bucket.epoch,
             n: bucket.n,
-            r: small(bucket.level.reads(owners)),
-            w: small(bucket.level.writes(owners)),
-            label: super::levels::label(bucket.level, owners, bucket.n),
-            survives: small(bucket.level.writes(owners).saturating_sub(1)),
-            write_acks: small(bucket.level.writes(owners)),
+            r: saturating_u8(bucket.level.reads(replicas)),
+            w: saturating_u8(bucket.level.writes(replicas)),
+            label: super::levels::describe_level(bucket.level, replicas, bucket.n),
+            survives: saturating_u8(bucket.level.writes(replicas).saturating_sub(1)),
+            write_acks: saturating_u8(bucket.level.writes(replicas)),
             index_shards: bucket.index_shards,
             class: bucket.settings.class,
             kept_as: match self.node.catalog.code_of(bucket.settings.class, bucket) {
@@ -230,10 +230,10 @@ impl Control {
             .and_then(|layout| layout.member(node).map(|member| member.zone.clone()))
             .unwrap_or_else(|| Zone::new("?"));
         let (holding, stamp) = match holds {
-            ReplicaContents::Object(stamp) => (Holding::Object, Some(stamp)),
-            ReplicaContents::Deleted(stamp) => (Holding::Deleted, Some(stamp)),
-            ReplicaContents::Nothing => (Holding::Nothing, None),
-            ReplicaContents::Unknown(_) => (Holding::Unknown, None),
+            ReplicaContents::Object(stamp) => (ReplicaContent::Object, Some(stamp)),
+            ReplicaContents::Deleted(stamp) => (ReplicaContent::Deleted, Some(stamp)),
+            ReplicaContents::Nothing => (ReplicaContent::Nothing, None),
+            ReplicaContents::Unknown(_) => (ReplicaContent::Unknown, None),
         };
         Replica {
             name,
@@ -242,7 +242,7 @@ impl Control {
             role,
             liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             holding,
-            stamp: stamp.map(stamp_text),
+            stamp: stamp.map(format_timestamp),
         }
     }
 }
@@ -258,26 +258,26 @@ fn with_secret(credential: &Credential) -> KeyCreated {
 
 /// Returns `quota` with the given limits applied. `None` leaves a limit unchanged, and 0 removes
 /// it.
-fn limits(quota: Quota, max_bytes: Option<u64>, max_objects: Option<u64>) -> Quota {
-    let limit = |asked: Option<u64>, known: Option<u64>| match asked {
+fn updated_quota(quota: Quota, max_bytes: Option<u64>, max_objects: Option<u64>) -> Quota {
+    let limit = |requested: Option<u64>, current: Option<u64>| match requested {
         Some(0) => None,
-        asked => asked.or(known),
+        requested => requested.or(current),
     };
     Quota { bytes: limit(max_bytes, quota.bytes), objects: limit(max_objects, quota.objects) }
 }
 
-fn small(count: usize) -> u8 {
+fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
 /// Formats an HLC timestamp so that the text sorts chronologically.
-pub(super) fn stamp_text(stamp: &Stamp) -> String {
+pub(super) fn format_timestamp(stamp: &Stamp) -> String {
     let (millis, count) = (stamp.time.millis(), stamp.time.0 & 0xffff);
     format!("{millis:014}.{count:05}@{}", stamp.node.short())
 }
 
 #[async_trait]
-impl Health for Control {
+impl Health for AdminBackend {
     fn is_ready(&self) -> bool {
         self.unready().is_none()
     }
@@ -288,9 +288,9 @@ impl Health for Control {
 }
 
 #[async_trait]
-impl ClusterControl for Control {
+impl ClusterControl for AdminBackend {
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError> {
-        self.found(request).await
+        self.init_cluster(request).await
     }
 
     async fn status(&self) -> Result<ClusterStatus, AdminError> {
@@ -298,22 +298,24 @@ impl ClusterControl for Control {
     }
 
     fn unready(&self) -> Option<String> {
-        let begins = || !self.has_begun.load(Ordering::Relaxed);
+        let is_provisioning = || !self.is_provisioned.load(Ordering::Relaxed);
         let has_sloppy_bucket =
             || self.node.directory.buckets().iter().any(|it| it.level.is_sloppy());
         let reason = "the root credential and the initial buckets are still being created";
-        self.obstacle()
-            .or_else(|| self.peers.obstacle(self.node.seams.clock.monotonic(), has_sloppy_bucket))
-            .or_else(|| begins().then(|| reason.to_owned()))
-            .or_else(|| self.awaits_vote())
+        self.unavailable_reason()
+            .or_else(|| {
+                self.peers.unready_reason(self.node.seams.clock.monotonic(), has_sloppy_bucket)
+            })
+            .or_else(|| is_provisioning().then(|| reason.to_owned()))
+            .or_else(|| self.vote_wait_reason())
     }
 
     async fn ring(&self) -> Result<RingReport, AdminError> {
-        self.layout_in_force().map(|layout| self.node.ring_report(&layout))
+        self.current_layout().map(|layout| self.node.ring_report(&layout))
     }
 
     async fn partitions(&self) -> Result<PartitionsReport, AdminError> {
-        Ok(self.node.partitions_report(&*self.layout_in_force()?).await)
+        Ok(self.node.partitions_report(&*self.current_layout()?).await)
     }
 
     fn traffic(&self) -> TrafficReport {
@@ -321,27 +323,30 @@ impl ClusterControl for Control {
     }
 
     async fn layout(&self) -> Result<LayoutInfo, AdminError> {
-        Ok(self.node.topology.info(&*self.layout_in_force()?))
+        Ok(self.node.topology.info(&*self.current_layout()?))
     }
 
     async fn change_layout(&self, change: LayoutChange) -> Result<LayoutInfo, AdminError> {
         self.change_members(change).await
     }
 
-    async fn plan(&self, more: StageRequest) -> Result<PlanReport, AdminError> {
-        self.layout_in_force()?;
-        self.node.topology.await_newcomers(&more).await;
-        let layout = self.layout_in_force()?;
-        self.node.topology.plan_with(&layout, &more).map_err(|error| self.unchanged(error))
+    async fn plan(&self, extra_changes: StageRequest) -> Result<PlanReport, AdminError> {
+        self.current_layout()?;
+        self.node.topology.await_newcomers(&extra_changes).await;
+        let layout = self.current_layout()?;
+        self.node
+            .topology
+            .plan_with(&layout, &extra_changes)
+            .map_err(|error| self.topology_error(error))
     }
 
     async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
-        let layout = self.layout_in_force()?;
-        self.node.topology.cancel_plan(&layout).map_err(|error| self.unchanged(error))
+        let layout = self.current_layout()?;
+        self.node.topology.cancel_plan(&layout).map_err(|error| self.topology_error(error))
     }
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {
-        let mut transfers = self.node.topology.transfers(&*self.layout_in_force()?).await;
+        let mut transfers = self.node.topology.transfers(&*self.current_layout()?).await;
         self.hold_removed_nodes(&mut transfers).await;
         Ok(transfers)
     }
@@ -366,20 +371,24 @@ impl ClusterControl for Control {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
-        let location =
-            self.node.catalog.locate(&bucket, &key).await.map_err(|error| self.untold(error))?;
-        let owners =
+        let location = self
+            .node
+            .catalog
+            .locate(&bucket, &key)
+            .await
+            .map_err(|error| self.catalog_error(error))?;
+        let replicas =
             location.owners.iter().map(|(node, holds)| self.replica(*node, Role::Owner, holds));
-        let unasked = ReplicaContents::Unknown("fallback nodes are not queried".into());
+        let not_queried = ReplicaContents::Unknown("fallback nodes are not queried".into());
         let fallbacks =
-            location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &unasked));
+            location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &not_queried));
         Ok(Location {
             bucket: query.bucket,
             key: query.key,
             token: format!("{:032x}", location.token.0),
             partition: location.partition.as_u32(),
             layout_version: location.layout_version,
-            replicas: owners.chain(fallbacks).collect(),
+            replicas: replicas.chain(fallbacks).collect(),
         })
     }
 
@@ -394,17 +403,17 @@ impl ClusterControl for Control {
             })?;
         let owner = match &request.owner {
             Some(access_key_id) => self.credential(access_key_id)?.owner.clone(),
-            None => OwnerId(NOBODY.to_owned()),
+            None => OwnerId(OPERATOR_OWNER_ID.to_owned()),
         };
         let level = request.level.unwrap_or(self.default_level);
         let settings = BucketSettings { kv: request.kv, ..BucketSettings::default() };
-        let wanted = CreateBucket {
+        let creation = CreateBucket {
             n: request.n,
             settings: Arc::new(settings),
             ..CreateBucket::new(name, owner, level)
         };
-        let created = self.node.directory.create_bucket(wanted).await;
-        created.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.refusal(error))
+        let created = self.node.directory.create_bucket(creation).await;
+        created.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.registry_error(error))
     }
 
     async fn buckets(&self) -> Result<Vec<BucketInfo>, AdminError> {
@@ -428,19 +437,20 @@ impl ClusterControl for Control {
         let mut bucket = self.bucket_record(name)?;
         let directory = &self.node.directory;
         if let Some(class) = request.class {
-            self.node.catalog.code_of(class, &bucket).map_err(|error| self.untold(error))?;
+            self.node.catalog.code_of(class, &bucket).map_err(|error| self.catalog_error(error))?;
             let changed = directory.change_settings(&bucket, SettingsChange::Class(class)).await;
-            bucket = changed.map_err(|error| self.refusal(error))?;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         let quota = bucket.settings.quota;
-        let wanted = limits(quota, request.max_bytes, request.max_objects);
-        if wanted != quota {
-            let changed = directory.change_settings(&bucket, SettingsChange::Quota(wanted)).await;
-            bucket = changed.map_err(|error| self.refusal(error))?;
+        let new_quota = updated_quota(quota, request.max_bytes, request.max_objects);
+        if new_quota != quota {
+            let changed =
+                directory.change_settings(&bucket, SettingsChange::Quota(new_quota)).await;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         if let Some(level) = request.level {
             let changed = directory.set_level(&bucket, level).await;
-            bucket = changed.map_err(|error| self.refusal(error))?;
+            bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         Ok(self.bucket_info(&bucket))
     }
@@ -461,7 +471,7 @@ impl ClusterControl for Control {
         for (rights, change) in changes {
             if !rights.is_empty() {
                 let changed = self.node.directory.change_settings(&bucket, change).await;
-                bucket = changed.map_err(|error| self.refusal(error))?;
+                bucket = changed.map_err(|error| self.registry_error(error))?;
             }
         }
         Ok(self.bucket_info(&bucket))
@@ -471,8 +481,12 @@ impl ClusterControl for Control {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
-        let history =
-            self.node.catalog.history(&bucket, &key).await.map_err(|error| self.untold(error))?;
+        let history = self
+            .node
+            .catalog
+            .history(&bucket, &key)
+            .await
+            .map_err(|error| self.catalog_error(error))?;
         Ok(self.history_report(query, history))
     }
 
@@ -480,8 +494,8 @@ impl ClusterControl for Control {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
-        let kept = self.node.catalog.kept_body(&bucket, &key).await;
-        Ok(self.bytes_report(query, kept.map_err(|error| self.untold(error))?))
+        let placement = self.node.catalog.kept_body(&bucket, &key).await;
+        Ok(self.bytes_report(query, placement.map_err(|error| self.catalog_error(error))?))
     }
 
     async fn objects_at_risk(&self, query: ObjectListQuery) -> Result<ObjectList, AdminError> {
@@ -494,7 +508,7 @@ impl ClusterControl for Control {
 
     async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
         let bucket = self.bucket_record(name)?;
-        self.node.directory.delete_bucket(&bucket).await.map_err(|error| self.refusal(error))
+        self.node.directory.delete_bucket(&bucket).await.map_err(|error| self.registry_error(error))
     }
 
     async fn encryption(
@@ -534,22 +548,28 @@ impl ClusterControl for Control {
             }
         };
         let created = self.node.directory.create_credential(&request.name, given).await;
-        created.map(|credential| with_secret(&credential)).map_err(|error| self.refusal(error))
+        created
+            .map(|credential| with_secret(&credential))
+            .map_err(|error| self.registry_error(error))
     }
 
     async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
         let rotated = self.node.directory.rotate_secret(&*self.credential(access_key_id)?).await;
-        rotated.map(|credential| with_secret(&credential)).map_err(|error| self.refusal(error))
+        rotated
+            .map(|credential| with_secret(&credential))
+            .map_err(|error| self.registry_error(error))
     }
 
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
         self.node.check_secret()?;
-        let (credentials, belongings) = (self.node.directory.credentials(), self.belongings());
-        Ok(credentials.iter().map(|credential| belongings.key_info(credential)).collect())
+        let (credentials, owner_resources) =
+            (self.node.directory.credentials(), self.owner_resources());
+        Ok(credentials.iter().map(|credential| owner_resources.key_info(credential)).collect())
     }
 
     async fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError> {
-        self.credential(access_key_id).map(|credential| self.belongings().key_info(&credential))
+        self.credential(access_key_id)
+            .map(|credential| self.owner_resources().key_info(&credential))
     }
 
     async fn set_key(
@@ -558,10 +578,10 @@ impl ClusterControl for Control {
         request: SetKeyRequest,
     ) -> Result<KeyInfo, AdminError> {
         let credential = self.credential(access_key_id)?;
-        let known = self.node.directory.quota_of(&credential.owner).unwrap_or_default().1;
-        let quota = limits(known, request.max_bytes, request.max_objects);
+        let current = self.node.directory.quota_of(&credential.owner).unwrap_or_default().1;
+        let quota = updated_quota(current, request.max_bytes, request.max_objects);
         let changed = self.node.directory.set_quota(access_key_id, quota).await;
-        changed.map_err(|error| self.refusal(error))?;
+        changed.map_err(|error| self.registry_error(error))?;
         self.key(access_key_id).await
     }
 
@@ -570,6 +590,6 @@ impl ClusterControl for Control {
             .directory
             .delete_credential(access_key_id)
             .await
-            .map_err(|error| self.refusal(error))
+            .map_err(|error| self.registry_error(error))
     }
 }

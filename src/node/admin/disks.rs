@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use crate::admin::{AdminError, DiskChange, DiskInfo, DisksReport, ErrorKind};
-use crate::node::disks::folder_name;
+use crate::node::disks::normalized_path;
 use crate::node::start::Node;
 use crate::store::{DiskChangeError, DiskDetails};
 use crate::types::ByteCount;
 
-use super::health::disks::trouble;
+use super::health::disks::disk_problem;
 
-fn refusal(refusal: &DiskChangeError) -> AdminError {
-    let (kind, next) = match refusal {
+fn disk_error(disk_error: &DiskChangeError) -> AdminError {
+    let (kind, next) = match disk_error {
         DiskChangeError::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
         DiskChangeError::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
         DiskChangeError::NotNamed(_) => {
@@ -38,12 +38,12 @@ fn refusal(refusal: &DiskChangeError) -> AdminError {
         ),
         DiskChangeError::Store(_) => (ErrorKind::Unavailable, "check the node's log".to_owned()),
     };
-    AdminError::new(kind, refusal.to_string()).next(next)
+    AdminError::new(kind, disk_error.to_string()).next(next)
 }
 
-fn info(disk: DiskDetails) -> DiskInfo {
+fn disk_info(disk: DiskDetails) -> DiskInfo {
     DiskInfo {
-        next: trouble(disk.condition, &disk.folder).map(|trouble| trouble.next),
+        next: disk_problem(disk.condition, &disk.folder).map(|problem| problem.next),
         folder: disk.folder,
         id: disk.id,
         state: disk.condition,
@@ -61,22 +61,22 @@ impl Node {
         &self,
         change: Option<DiskChange>,
     ) -> Result<DisksReport, AdminError> {
-        let (disks, name) = (self.blobs.segments(), |name: &str| folder_name(Path::new(name)));
+        let (disks, name) = (self.blobs.segments(), |name: &str| normalized_path(Path::new(name)));
         let changed = match change {
             None => Ok(()),
             Some(DiskChange::Retire(disk)) => disks.retire(&name(&disk)).await,
             Some(DiskChange::Keep(disk)) => disks.keep(&name(&disk)).await,
             Some(DiskChange::Replace(folder)) => disks.replace(&name(&folder)).await,
         };
-        changed.map_err(|error| refusal(&error))?;
+        changed.map_err(|error| disk_error(&error))?;
         // Publish the new state now, so that `quorate status` agrees with this response.
-        self.look_at_disks();
+        self.refresh_disk_state();
         Ok(DisksReport {
             node: self.settings.name.clone(),
             capacity: self.capacity(),
             capacity_is_limit: self.settings.capacity_is_limit,
             total: ByteCount(disks.space().map_or(0, |space| space.total)),
-            disks: disks.facts().into_iter().map(info).collect(),
+            disks: disks.facts().into_iter().map(disk_info).collect(),
         })
     }
 }

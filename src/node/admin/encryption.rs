@@ -11,24 +11,24 @@ use crate::admin::{
 use crate::catalog::{KeyCensus, RetireError, WhenInUse};
 use crate::registry::{NamedKey, Registry, RegistryError};
 
-use super::control::Control;
+use super::control::AdminBackend;
 
 /// Returns the cluster's encryption setting and all generations of its keys.
 fn report(directory: &Registry) -> EncryptionReport {
     let keys = directory.named_keys();
-    let info = |(place, key): (usize, &NamedKey)| EncryptionKeyInfo {
+    let info = |(index, key): (usize, &NamedKey)| EncryptionKeyInfo {
         name: key.name.clone(),
         generation: key.generation,
         created_unix_ms: key.created.0,
         // The keys are sorted by name and generation.
-        is_newest: keys.get(place + 1).is_none_or(|next| next.name != key.name),
+        is_newest: keys.get(index + 1).is_none_or(|next| next.name != key.name),
     };
     let keys = keys.iter().enumerate().map(info).collect();
     EncryptionReport { encrypts_all: directory.encrypts_all(), keys }
 }
 
 /// Maximum number of buckets and nodes listed in one error message.
-const LINES_SHOWN: usize = 20;
+const ERROR_LINES_MAX: usize = 20;
 
 /// Returns the error for an attempt to retire a key generation that is, or may be, still in use.
 fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
@@ -47,8 +47,8 @@ fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
     };
     let gaps = usage.gaps.iter().map(|gap| format!("not counted: {gap}"));
     let mut lines: Vec<String> = usage.in_use.iter().map(KeyUsage::summary).chain(gaps).collect();
-    if lines.len() > LINES_SHOWN {
-        let more = lines.split_off(LINES_SHOWN).len();
+    if lines.len() > ERROR_LINES_MAX {
+        let more = lines.split_off(ERROR_LINES_MAX).len();
         lines.push(format!("and {more} more: quorate encryption list --full"));
     }
     let lines = lines.join("\n  ");
@@ -58,7 +58,7 @@ fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
     AdminError::new(kind, message).next(next)
 }
 
-impl Control {
+impl AdminBackend {
     fn usage_report(&self, census: KeyCensus) -> KeyUsageReport {
         let mut in_use = Vec::with_capacity(census.dependents.len());
         for ((key, id), dependents) in census.dependents {
@@ -76,7 +76,7 @@ impl Control {
     ) -> Result<KeyUsageReport, AdminError> {
         let limit = query.seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
         let census = self.node.catalog.key_rotation().census(limit).await;
-        Ok(self.usage_report(census.map_err(|error| self.untold(error))?))
+        Ok(self.usage_report(census.map_err(|error| self.catalog_error(error))?))
     }
 
     pub(super) async fn retire_generation(
@@ -103,10 +103,10 @@ impl Control {
                 AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list --full")
             }
             RetireError::Directory(error @ RegistryError::Refused { .. }) => {
-                self.refusal(error).next(format!("quorate encryption rotate {name}"))
+                self.registry_error(error).next(format!("quorate encryption rotate {name}"))
             }
-            RetireError::Directory(error) => self.refusal(error),
-            RetireError::Count(error) => self.untold(error),
+            RetireError::Directory(error) => self.registry_error(error),
+            RetireError::Count(error) => self.catalog_error(error),
         })
     }
 
@@ -146,7 +146,7 @@ impl Control {
                     format!("key '{name}' or the requested generation of it does not exist");
                 Err(AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list"))
             }
-            Err(error) => Err(self.refusal(error)),
+            Err(error) => Err(self.registry_error(error)),
         }
     }
 
@@ -156,10 +156,15 @@ impl Control {
     ) -> Result<RewrapReport, AdminError> {
         let bucket = self.bucket_record(&request.bucket)?;
         let after = (Bytes::from(request.after.unwrap_or_default().0), None);
-        let done = self.node.catalog.key_rotation().rewrap(&bucket, after).await;
-        let done = done.map_err(|error| self.untold(error))?;
+        let outcome = self.node.catalog.key_rotation().rewrap(&bucket, after).await;
+        let outcome = outcome.map_err(|error| self.catalog_error(error))?;
         let text = |key: Bytes| String::from_utf8_lossy(&key).into_owned();
-        let next = done.next.map(|(key, id)| (text(key), id.map(|id| id.to_string())));
-        Ok(RewrapReport { seen: done.seen, rewrapped: done.rewrapped, left: done.left, next })
+        let next = outcome.next.map(|(key, id)| (text(key), id.map(|id| id.to_string())));
+        Ok(RewrapReport {
+            seen: outcome.seen,
+            rewrapped: outcome.rewrapped,
+            left: outcome.left,
+            next,
+        })
     }
 }

@@ -1,13 +1,15 @@
 //! Admin API reports about one key: its write history, and the placement of its data.
 
-use crate::admin::{BytesReport, ExtentInfo, HistoryQuery, HistoryReport, ShareInfo, WriteInfo};
+use crate::admin::{
+    BytesReport, ExtentInfo, ExtentReplica, HistoryQuery, HistoryReport, WriteInfo,
+};
 use crate::blob::Share;
 use crate::catalog::{BodyPlacement, CurrentWrite, ExtentPlacement, LostWrite, ObjectHistory};
 use crate::types::{NodeId, name_of};
 
-use super::control::{Control, stamp_text};
+use super::control::{AdminBackend, format_timestamp};
 
-impl Control {
+impl AdminBackend {
     /// Converts `history` into its API form, with node names in place of node ids.
     pub(super) fn history_report(
         &self,
@@ -20,19 +22,23 @@ impl Control {
         HistoryReport {
             bucket: query.bucket,
             key: query.key,
-            encrypted: encrypted.map(|kept_by| kept_by.to_string()),
-            current: history.current.map(|write| standing(write, &name)),
-            lost: history.lost.into_iter().map(|write| lost(write, &name)).collect(),
+            encrypted: encrypted.map(|key_source| key_source.to_string()),
+            current: history.current.map(|write| current_write_info(write, &name)),
+            lost: history.lost.into_iter().map(|write| lost_write_info(write, &name)).collect(),
             unheard: history.unheard.into_iter().map(name).collect(),
         }
     }
 }
 
-impl Control {
+impl AdminBackend {
     /// Converts the placement of an object's replicas or fragments into its API form.
-    pub(super) fn bytes_report(&self, query: HistoryQuery, kept: BodyPlacement) -> BytesReport {
+    pub(super) fn bytes_report(
+        &self,
+        query: HistoryQuery,
+        placement: BodyPlacement,
+    ) -> BytesReport {
         let names = self.node.names();
-        let share = |(node, share): (NodeId, Share)| ShareInfo {
+        let share = |(node, share): (NodeId, Share)| ExtentReplica {
             node: name_of(&names, node),
             has: match share {
                 Share::Copy => "copy".to_owned(),
@@ -50,20 +56,20 @@ impl Control {
         BytesReport {
             bucket: query.bucket,
             key: query.key,
-            size: kept.size,
-            copies: kept.copies,
-            extents_count: kept.extents_count,
-            extents: kept.extents.into_iter().map(extent).collect(),
+            size: placement.size,
+            copies: placement.copies,
+            extents_count: placement.extents_count,
+            extents: placement.extents.into_iter().map(extent).collect(),
         }
     }
 }
 
-fn standing(write: CurrentWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
+fn current_write_info(write: CurrentWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
     let entry = |(actor, count): (crate::causality::Actor, u64)| {
         format!("{}.{}.{}:{count}", name(actor.node), actor.boot, actor.stint)
     };
     WriteInfo {
-        stamp: stamp_text(&write.stamp),
+        stamp: format_timestamp(&write.stamp),
         unix_ms: write.stamp.time.millis(),
         node: name(write.stamp.node),
         size: write.object.as_ref().map(|(size, _)| *size),
@@ -73,14 +79,14 @@ fn standing(write: CurrentWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
     }
 }
 
-fn lost(write: LostWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
+fn lost_write_info(write: LostWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
     WriteInfo {
-        stamp: stamp_text(&write.stamp),
+        stamp: format_timestamp(&write.stamp),
         unix_ms: write.stamp.time.millis(),
         node: name(write.stamp.node),
         size: write.size,
         etag: write.etag,
-        lost_to: Some(stamp_text(&write.lost_to)),
+        lost_to: Some(format_timestamp(&write.lost_to)),
         vector: Vec::new(),
     }
 }

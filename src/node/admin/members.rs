@@ -7,15 +7,15 @@ use crate::replication::Outcome;
 use crate::ring::Layout;
 use crate::topology::{DangerPolicy, LayoutInfo, TopologyError};
 
-use super::control::Control;
-use super::founding::{first_step, is_left_out};
+use super::control::AdminBackend;
+use super::init::{any_peer_has_layout, init_advice};
 
-impl Control {
+impl AdminBackend {
     /// Returns the reason why this node is not a cluster member, or `None` if it is a member.
-    pub(in crate::node) fn no_member(&self) -> Option<String> {
+    pub(in crate::node) fn non_member_reason(&self) -> Option<String> {
         let name = &self.node.settings.name;
         match self.node.membership.holder().current() {
-            None if is_left_out(&self.node.membership.gossip().peers()) => Some(format!(
+            None if any_peer_has_layout(&self.node.membership.gossip().peers()) => Some(format!(
                 "this node is not a member of the cluster yet: run 'quorate node add {name}' on \
                  a member"
             )),
@@ -33,10 +33,10 @@ impl Control {
     }
 
     /// Returns the current layout, or an error with advice if this node has no layout.
-    pub(super) fn layout_in_force(&self) -> Result<Arc<Layout>, AdminError> {
+    pub(super) fn current_layout(&self) -> Result<Arc<Layout>, AdminError> {
         self.node.membership.holder().current().ok_or_else(|| {
             let peers = self.node.membership.gossip().peers();
-            match is_left_out(&peers) {
+            match any_peer_has_layout(&peers) {
                 true => AdminError::new(
                     ErrorKind::NotInitialized,
                     "this node is not a member of the cluster yet",
@@ -46,7 +46,7 @@ impl Control {
                     ErrorKind::NotInitialized,
                     "the cluster is not initialized and has no layout yet",
                 )
-                .next(first_step(&peers)),
+                .next(init_advice(&peers)),
             }
         })
     }
@@ -55,7 +55,7 @@ impl Control {
         &self,
         change: LayoutChange,
     ) -> Result<LayoutInfo, AdminError> {
-        self.layout_in_force()?;
+        self.current_layout()?;
         let topology = &self.node.topology;
         let is_cancellation = change == LayoutChange::Cancel;
         let changed = match change {
@@ -69,16 +69,16 @@ impl Control {
             LayoutChange::ForceCancel => topology.cancel_with(DangerPolicy::Accepted).await,
         };
         changed.map_err(|error| match error {
-            TopologyError::Dangerous(_) if is_cancellation => self.unchanged(error).next(
+            TopologyError::Dangerous(_) if is_cancellation => self.topology_error(error).next(
                 "start any member that is down and cancel again; to accept the risks instead, \
                  run: quorate layout cancel --force",
             ),
-            error => self.unchanged(error),
+            error => self.topology_error(error),
         })
     }
 
     /// Converts a failed membership change into an admin API error with the next step.
-    pub(super) fn unchanged(&self, error: TopologyError) -> AdminError {
+    pub(super) fn topology_error(&self, error: TopologyError) -> AdminError {
         let majority = self.node.step_to_restore_majority();
         let (kind, next) = match &error {
             TopologyError::Refused(_) => (ErrorKind::Invalid, "quorate layout show"),
@@ -94,7 +94,7 @@ impl Control {
             TopologyError::Unavailable { .. } => (ErrorKind::Unavailable, "quorate status"),
             TopologyError::Overtaken => (ErrorKind::Conflict, "quorate layout show"),
         };
-        let failure = self.failure(kind, &error);
+        let failure = self.admin_error(kind, &error);
         match majority.filter(|_| kind == ErrorKind::Unavailable) {
             Some(step) => failure.next(format!(
                 "a majority of the metadata voters is needed to change members: {step}. Then check with \

@@ -11,9 +11,9 @@ use crate::object_health::{Evidence, ListQuery};
 use crate::registry::BucketRecord;
 use crate::topology::Transfers;
 
-use super::control::Control;
+use super::control::AdminBackend;
 
-fn listed((bucket, object): (String, ObjectAtRisk)) -> ListedObject {
+fn listed_object((bucket, object): (String, ObjectAtRisk)) -> ListedObject {
     let ObjectAtRisk { key, version, size, health } = object;
     ListedObject {
         bucket,
@@ -31,7 +31,7 @@ fn listed((bucket, object): (String, ObjectAtRisk)) -> ListedObject {
     }
 }
 
-impl Control {
+impl AdminBackend {
     /// Returns whether the cluster serves clients. Unauthenticated health probes call this method.
     pub(super) async fn is_cluster_served(&self) -> bool {
         // Anti-entropy findings are only warnings and cannot change the result, so they are not
@@ -47,9 +47,9 @@ impl Control {
         &self,
         query: ObjectListQuery,
     ) -> Result<ObjectList, AdminError> {
-        self.layout_in_force()?;
+        self.current_layout()?;
         let cursor = query.cursor.as_deref().map(str::parse).transpose();
-        let cursor = cursor.map_err(|error| self.failure(ErrorKind::Invalid, &error))?;
+        let cursor = cursor.map_err(|error| self.admin_error(ErrorKind::Invalid, &error))?;
         let buckets: Vec<Arc<BucketRecord>> = match &query.bucket {
             Some(name) => vec![self.bucket_record(name)?],
             None => self.node.directory.buckets(),
@@ -63,7 +63,7 @@ impl Control {
             reason: error.to_string(),
         });
         Ok(ObjectList {
-            objects: page.objects.into_iter().map(listed).collect(),
+            objects: page.objects.into_iter().map(listed_object).collect(),
             examined: page.examined,
             unreadable_omitted: page.unreadable_omitted,
             skipped: skipped.collect(),
@@ -72,9 +72,9 @@ impl Control {
     }
 
     pub(super) async fn handle_losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
-        self.layout_in_force()?;
+        self.current_layout()?;
         let monitor = &self.node.object_monitor;
-        let failed = |error| self.failure(ErrorKind::Unavailable, &error);
+        let failed = |error| self.admin_error(ErrorKind::Unavailable, &error);
         let objects = monitor.gather(Evidence::None).await.map_err(failed)?;
         let mut report = self.node.loss_report(&objects);
         if action == LossAction::Acknowledge {

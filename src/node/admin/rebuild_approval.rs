@@ -4,9 +4,9 @@ use crate::admin::{AdminError, ErrorKind, RebuildApproval};
 use crate::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
 use crate::types::NodeId;
 
-use super::control::Control;
+use super::control::AdminBackend;
 
-impl Control {
+impl AdminBackend {
     /// Approves the rebuild of the member with this name or id.
     pub(super) fn record_rebuild_approval(
         &self,
@@ -36,14 +36,14 @@ impl Control {
     /// Resolves a name or id to a member. Non-members are ignored, because a node that started
     /// empty while no peer responded has the same name under a new id.
     fn member_to_rebuild(&self, name: &str) -> Result<NodeId, AdminError> {
-        let (layout, names) = (self.layout_in_force()?, self.node.names());
-        let is_meant = |id: &NodeId| {
+        let (layout, names) = (self.current_layout()?, self.node.names());
+        let matches_name = |id: &NodeId| {
             names.get(id).is_some_and(|known| known == name)
                 || id.short() == name
                 || id.to_string() == name
         };
         let members = layout.members().iter().map(|member| member.node);
-        match members.filter(is_meant).collect::<Vec<_>>()[..] {
+        match members.filter(matches_name).collect::<Vec<_>>()[..] {
             [id] => Ok(id),
             [] => {
                 let message = format!("cannot rebuild {name}: no member has this name or id");

@@ -8,12 +8,12 @@ use futures_util::future::join_all;
 
 use crate::admin::{AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport};
 use crate::env::blocking;
-use crate::node::config::{Kept, KeptError};
+use crate::node::config::{GeneratedSettings, GeneratedSettingsError};
 use crate::node::secrets::Secrets;
 use crate::registry::SecretState;
 use crate::types::name_of;
 
-use super::control::Control;
+use super::control::AdminBackend;
 
 /// Returns the comma-separated names of the members whose state matches.
 fn names_where(nodes: &[NodeSecret], matches: impl Fn(Option<&SecretState>) -> bool) -> String {
@@ -50,7 +50,7 @@ fn report_of(
     previous_root: Option<String>,
     first_step: &str,
 ) -> SecretReport {
-    const KEEP: &str = "Do not drop the previous secret";
+    const DO_NOT_DROP: &str = "Do not drop the previous secret";
     let stage = stage_of(&nodes, previous_root.as_deref());
     let root = previous_root.as_deref().unwrap_or_default();
     let (summary, next) = match stage {
@@ -59,19 +59,19 @@ fn report_of(
             String::new(),
         ),
         RotationStage::Unknown => (
-            format!("{KEEP}: {} did not respond.", names_where(&nodes, |state| state.is_none())),
+            format!("{DO_NOT_DROP}: {} did not respond.", names_where(&nodes, |state| state.is_none())),
             "start or upgrade these nodes, or remove them from the cluster; 'quorate status' shows wrong secrets"
                 .to_owned(),
         ),
         RotationStage::Restarting => (
-            format!("{KEEP}: the members do not all have the same cluster.secret."),
+            format!("{DO_NOT_DROP}: the members do not all have the same cluster.secret."),
             "restart the remaining nodes one at a time, with the new cluster.secret and the old one as \
              cluster.previous_secret"
                 .to_owned(),
         ),
         RotationStage::Unreadable => (
             format!(
-                "{KEEP}: {} cannot decrypt some credentials or keys with the configured secrets.",
+                "{DO_NOT_DROP}: {} cannot decrypt some credentials or keys with the configured secrets.",
                 names_where(&nodes, |state| state.is_some_and(|state| state.unreadable.count > 0))
             ),
             "on these nodes, set cluster.previous_secret to the secret that encrypted those \
@@ -79,11 +79,11 @@ fn report_of(
                 .to_owned(),
         ),
         RotationStage::NeedsRewrap => (
-            format!("{KEEP}: credentials and encryption keys are still encrypted under it."),
+            format!("{DO_NOT_DROP}: credentials and encryption keys are still encrypted under it."),
             "quorate secret rewrap".to_owned(),
         ),
         RotationStage::PreviousRootExists => (
-            format!("{KEEP} yet: the root credential {root} is derived from it, and still works."),
+            format!("{DO_NOT_DROP} yet: the root credential {root} is derived from it, and still works."),
             format!("give clients the new root credential from 'quorate env', then run: quorate key delete {root}"),
         ),
         RotationStage::SafeToDrop => (
@@ -98,12 +98,12 @@ fn report_of(
 }
 
 /// Returns the error for a step that the current rotation stage does not allow.
-fn too_early(step: &str, report: &SecretReport) -> AdminError {
+fn wrong_stage_error(step: &str, report: &SecretReport) -> AdminError {
     AdminError::new(ErrorKind::Conflict, format!("cannot {step}. {}", report.summary))
         .next(&report.next)
 }
 
-impl Control {
+impl AdminBackend {
     /// Applies `change`, if any, and reports the state of all members.
     pub(super) async fn change_secret(
         &self,
@@ -119,7 +119,7 @@ impl Control {
     }
 
     async fn secret_report(&self) -> Result<SecretReport, AdminError> {
-        let (layout, names) = (self.layout_in_force()?, &self.node.names());
+        let (layout, names) = (self.current_layout()?, &self.node.names());
         let members = layout.members().iter().map(|member| member.node);
         let members = members.filter(|node| !layout.course().lost.contains(node));
         let queries = members.map(|node| async move {
@@ -137,7 +137,7 @@ impl Control {
         let root = self.secrets.previous_root.as_ref().map(|root| root.access_key_id.clone());
         let root = root.filter(|id| self.node.directory.credential(id).is_some());
         let is_stored = self.with_stored_secrets(|secrets| match &secrets.previous {
-            Some(previous) => Kept::stores(&secrets.data_dir, previous),
+            Some(previous) => GeneratedSettings::stores(&secrets.data_dir, previous),
             None => Ok(false),
         });
         let first_step = if is_stored.await? { "run 'quorate secret drop', " } else { "" };
@@ -148,14 +148,18 @@ impl Control {
         match report.stage {
             RotationStage::NeedsRewrap => {}
             RotationStage::Unknown | RotationStage::Restarting | RotationStage::Unreadable => {
-                return Err(too_early("rewrap", &report));
+                return Err(wrong_stage_error("rewrap", &report));
             }
             RotationStage::Idle | RotationStage::PreviousRootExists | RotationStage::SafeToDrop => {
                 return Ok(report);
             }
         }
-        let rewrapped =
-            self.node.directory.rewrap_secrets().await.map_err(|error| self.refusal(error))?;
+        let rewrapped = self
+            .node
+            .directory
+            .rewrap_secrets()
+            .await
+            .map_err(|error| self.registry_error(error))?;
         tracing::info!(
             rewrapped,
             "rewrapped credentials and keys under the current cluster secret"
@@ -172,11 +176,15 @@ impl Control {
             return Err(AdminError::new(ErrorKind::Conflict, message).next(next));
         }
         if report.stage != RotationStage::Idle {
-            return Err(too_early("start another rotation before this one is finished", &report));
+            return Err(wrong_stage_error(
+                "start another rotation before this one is finished",
+                &report,
+            ));
         }
         let entropy = Arc::clone(&self.node.seams.entropy);
-        let generate =
-            move |it: &Secrets| Kept::replace_secret(&it.data_dir, &it.current, &*entropy);
+        let generate = move |it: &Secrets| {
+            GeneratedSettings::replace_secret(&it.data_dir, &it.current, &*entropy)
+        };
         self.with_stored_secrets(generate).await?;
         Ok(SecretReport {
             stage: RotationStage::Restarting,
@@ -189,10 +197,10 @@ impl Control {
 
     async fn drop_previous_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
         if report.stage != RotationStage::SafeToDrop {
-            return Err(too_early("drop the previous secret", &report));
+            return Err(wrong_stage_error("drop the previous secret", &report));
         }
         let removed = self.with_stored_secrets(|secrets| match &secrets.previous {
-            Some(previous) => Kept::remove_secret(&secrets.data_dir, previous),
+            Some(previous) => GeneratedSettings::remove_secret(&secrets.data_dir, previous),
             None => Ok(false),
         });
         let removed = removed.await?;
@@ -209,15 +217,16 @@ impl Control {
     /// Runs `work`, which accesses the secrets in the data directory, on a blocking thread.
     async fn with_stored_secrets<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Secrets) -> Result<T, KeptError> + Send + 'static,
+        work: impl FnOnce(&Secrets) -> Result<T, GeneratedSettingsError> + Send + 'static,
     ) -> Result<T, AdminError> {
         let secrets = self.secrets.clone();
         match blocking(&self.node.seams.tasks, move || work(&secrets)).await {
             Some(Ok(value)) => Ok(value),
-            Some(Err(error @ (KeptError::File { .. } | KeptError::Damaged { .. }))) => {
-                Err(self.failure(ErrorKind::Internal, &error))
-            }
-            Some(Err(error)) => Err(self.failure(ErrorKind::Conflict, &error)),
+            Some(Err(
+                error @ (GeneratedSettingsError::File { .. }
+                | GeneratedSettingsError::Damaged { .. }),
+            )) => Err(self.admin_error(ErrorKind::Internal, &error)),
+            Some(Err(error)) => Err(self.admin_error(ErrorKind::Conflict, &error)),
             None => Err(AdminError::new(ErrorKind::Unavailable, "the node is stopping")),
         }
     }

@@ -8,19 +8,19 @@ use crate::admin::{
     RingReport,
 };
 use crate::membership::{Liveness, PeerState, facts};
-use crate::node::disk;
-use crate::node::start::{COPIES, Node};
+use crate::node::disk_watcher;
+use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
 use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Capacity, Layout, Member};
 use crate::topology::is_removed;
 use crate::types::{ByteCount, NodeId, Zone};
 
-use super::founding::{is_left_out, no_layout, removed};
-use super::health::advice::{Situation, stalled_plan};
+use super::health::advice::{FailureState, stalled_plan};
+use super::health::availability::QuorumAvailability;
 use super::health::codes::HealthCode;
-use super::health::findings;
-use super::health::reach::Reach;
-use super::health::repair::Proof;
+use super::health::node_checks;
+use super::health::repair::RepairHealth;
+use super::init::{any_peer_has_layout, no_layout_finding, removed_finding};
 
 fn fact<'a>(peer: &'a PeerState, name: &str) -> Option<&'a str> {
     peer.facts.get(name).map(String::as_str)
@@ -35,11 +35,11 @@ fn capacity_bytes(capacity: Capacity) -> ByteCount {
 }
 
 /// Returns each node's fraction of all partition replicas, at the default replication factor.
-fn shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
+fn replica_shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
     for partition in layout.partitions().iter() {
-        for &owner in ReplicaSet::of(layout, partition).owners(COPIES) {
-            *counts.entry(owner).or_default() += 1;
+        for &replica in ReplicaSet::of(layout, partition).owners(DEFAULT_REPLICATION_FACTOR) {
+            *counts.entry(replica).or_default() += 1;
         }
     }
     let total: u32 = counts.values().sum();
@@ -47,11 +47,11 @@ fn shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
 }
 
 /// Counts the partitions whose replicas span the highest possible number of zones.
-fn well_spread(layout: &Layout) -> usize {
-    let zones = |owners: &[NodeId]| {
-        let zones: BTreeSet<&Zone> = owners
+fn count_zone_spread_partitions(layout: &Layout) -> usize {
+    let zones = |replicas: &[NodeId]| {
+        let zones: BTreeSet<&Zone> = replicas
             .iter()
-            .filter_map(|&owner| layout.member(owner).map(|member| &member.zone))
+            .filter_map(|&replica| layout.member(replica).map(|member| &member.zone))
             .collect();
         zones.len()
     };
@@ -61,26 +61,28 @@ fn well_spread(layout: &Layout) -> usize {
         .filter(|member| member.capacity.owns())
         .map(|member| member.node)
         .collect();
-    let wanted = zones(&storing).min(COPIES);
+    let wanted = zones(&storing).min(DEFAULT_REPLICATION_FACTOR);
     layout
         .partitions()
         .iter()
-        .filter(|&partition| zones(ReplicaSet::of(layout, partition).owners(COPIES)) >= wanted)
+        .filter(|&partition| {
+            zones(ReplicaSet::of(layout, partition).owners(DEFAULT_REPLICATION_FACTOR)) >= wanted
+        })
         .count()
 }
 
 /// Returns whether the status should list `peer`. A non-member that is down is hidden: it is
 /// usually the former identity of a node that lost its data directory, which gossip retains for 20
 /// minutes.
-fn is_meant(peer: &PeerState, members: &[Member]) -> bool {
+fn should_list(peer: &PeerState, members: &[Member]) -> bool {
     peer.liveness == Liveness::Up || members.iter().any(|member| member.node == peer.node)
 }
 
-/// Marks every peer that is still starting as down, except for the local node, `own`. A node joins
+/// Marks every peer that is still starting as down, except for the local node, `local_node`. A node joins
 /// gossip before it has recovered its disk, and publishes its zone only when it starts serving.
-fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
+fn mark_starting_as_down(mut peers: Vec<PeerState>, local_node: NodeId) -> Vec<PeerState> {
     for peer in &mut peers {
-        if peer.node != own && !peer.facts.contains_key(facts::ZONE) {
+        if peer.node != local_node && !peer.facts.contains_key(facts::ZONE) {
             peer.liveness = Liveness::Down;
         }
     }
@@ -90,45 +92,46 @@ fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
 impl Node {
     /// Returns all nodes that gossip lists. Nodes that are still starting are marked as down.
     pub(in crate::node) fn peers(&self) -> Vec<PeerState> {
-        as_serving(self.membership.gossip().peers(), self.coordinator.site().node)
+        mark_starting_as_down(self.membership.gossip().peers(), self.coordinator.site().node)
     }
 
     /// Returns the name of a peer. A starting node has not published its name yet, so the address
     /// book is the fallback.
     fn name_of(&self, peer: &PeerState) -> String {
         let known = || self.membership.memory().book.get(peer.node).map(|known| known.name);
-        let told = fact(peer, facts::NAME).map(str::to_owned);
-        told.or_else(known).unwrap_or_else(|| peer.node.short())
+        let published = fact(peer, facts::NAME).map(str::to_owned);
+        published.or_else(known).unwrap_or_else(|| peer.node.short())
     }
 
     /// Builds the cluster status as this node sees it, without the object counts.
     pub(super) fn cluster_status(
         &self,
         default_level: Level,
-        proof: Option<&Proof>,
+        repair_health: Option<&RepairHealth>,
     ) -> ClusterStatus {
         let peers = self.peers();
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&peers, layout.as_deref());
-        let mut findings = self.membership_findings(&peers, &nodes);
-        let reach = layout.as_deref().map(|layout| self.reach(layout, &peers));
+        let mut findings = self.node_findings(&peers, &nodes);
+        let reach = layout.as_deref().map(|layout| self.quorum_availability(layout, &peers));
         let name = |id: NodeId| {
             let node = nodes.iter().find(|node| node.node_id == id);
             node.map_or_else(|| id.short(), |node| node.name.clone())
         };
         let without_quorum = reach.as_ref().map(|reach| reach.named(&name)).unwrap_or_default();
         match &reach {
-            None => findings.insert(0, no_layout(&self.settings.name, &peers)),
+            None => findings.insert(0, no_layout_finding(&self.settings.name, &peers)),
             Some(reach) => findings.extend(reach.findings(&without_quorum)),
         }
-        let own = self.coordinator.site().node;
-        findings.extend(layout.as_deref().and_then(|layout| removed(layout, own)));
-        let situation = Situation::of(&nodes, layout.as_deref());
+        let local_node = self.coordinator.site().node;
+        findings.extend(layout.as_deref().and_then(|layout| removed_finding(layout, local_node)));
+        let situation = FailureState::of(&nodes, layout.as_deref());
         findings
             .extend(situation.findings(&|node| self.holds_last_replica(layout.as_deref(), node)));
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
         findings.extend(plan.as_ref().and_then(stalled_plan));
-        let mut health = health(&nodes, layout.as_deref().zip(reach.as_ref()), findings, proof);
+        let mut health =
+            health(&nodes, layout.as_deref().zip(reach.as_ref()), findings, repair_health);
         situation.adapt(&mut health.findings);
         let next = health.findings.first().map(|finding| finding.next.clone());
         ClusterStatus {
@@ -137,12 +140,12 @@ impl Node {
             layout_version: layout.as_ref().map_or(0, |layout| layout.version().0),
             partitions: layout.as_ref().map_or(0, |layout| layout.partitions().get()),
             default_level,
-            redundancy: proof.map(|proof| proof.redundancy.clone()),
+            redundancy: repair_health.map(|repair_health| repair_health.redundancy.clone()),
             objects: None,
             without_quorum,
             plan,
-            answered_by: own,
-            next: next.or_else(|| adding(&nodes)),
+            answered_by: local_node,
+            next: next.or_else(|| add_nodes_advice(&nodes)),
             nodes,
         }
     }
@@ -157,14 +160,14 @@ impl Node {
     pub(super) fn step_to_restore_majority(&self) -> Option<String> {
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&self.peers(), layout.as_deref());
-        Situation::of(&nodes, layout.as_deref()).restore_majority()
+        FailureState::of(&nodes, layout.as_deref()).restore_majority()
     }
 
     fn node_statuses(&self, peers: &[PeerState], layout: Option<&Layout>) -> Vec<NodeStatus> {
         let members = layout.map(Layout::members).unwrap_or_default();
         let mut nodes: Vec<NodeStatus> = peers
             .iter()
-            .filter(|peer| is_meant(peer, members))
+            .filter(|peer| should_list(peer, members))
             .map(|peer| NodeStatus {
                 member: member_state(peer, layout, peers),
                 ..self.node_status(peer, members.iter().find(|member| member.node == peer.node))
@@ -177,7 +180,7 @@ impl Node {
                 layout.map_or(MemberState::Member, |layout| state_of_member(layout, member.node)),
             ..self.unlisted_status(member)
         }));
-        if let Some(owns) = layout.map(shares) {
+        if let Some(owns) = layout.map(replica_shares) {
             for node in &mut nodes {
                 node.owns = Some(owns.get(&node.node_id).copied().unwrap_or(0.0));
             }
@@ -189,18 +192,18 @@ impl Node {
     /// Returns the status of a node that gossip lists. For a member, the zone and capacity in the
     /// layout override the values that the node publishes.
     fn node_status(&self, peer: &PeerState, member: Option<&Member>) -> NodeStatus {
-        let (now, heard) = (self.seams.clock.wall().0, self.seams.clock.monotonic());
-        let told_zone = || Zone::new(fact(peer, facts::ZONE).unwrap_or("?"));
-        let told_capacity = || {
+        let (now, monotonic_now) = (self.seams.clock.wall().0, self.seams.clock.monotonic());
+        let published_zone = || Zone::new(fact(peer, facts::ZONE).unwrap_or("?"));
+        let published_capacity = || {
             let gib = number(peer, facts::CAPACITY).and_then(|gib| u32::try_from(gib).ok());
             Capacity(gib.unwrap_or(0))
         };
-        let capacity = member.map_or_else(told_capacity, |member| member.capacity);
+        let capacity = member.map_or_else(published_capacity, |member| member.capacity);
         let is_own = peer.node == self.coordinator.site().node;
         NodeStatus {
             name: self.name_of(peer),
             node_id: peer.node,
-            zone: member.map_or_else(told_zone, |member| member.zone.clone()),
+            zone: member.map_or_else(published_zone, |member| member.zone.clone()),
             address: peer.peer_address.to_string(),
             capacity: capacity_bytes(capacity),
             used: number(peer, "used").map(ByteCount),
@@ -214,13 +217,13 @@ impl Node {
                 .map(|started| now.saturating_sub(started) / 1_000),
             clock_offset_ms: match is_own {
                 true => Some(0),
-                false => self.membership.memory().clocks.ahead(peer.node, heard),
+                false => self.membership.memory().clocks.ahead(peer.node, monotonic_now),
             },
-            rebuilding: findings::rebuilt(peer),
+            rebuilding: node_checks::rebuild_progress(peer),
             votes: fact(peer, facts::VOTES) != Some("no"),
             disk: match is_own && self.stopped_disk().is_some() {
                 true => DiskState::Stopped,
-                false => disk::told(peer),
+                false => disk_watcher::published_disk_state(peer),
             },
             member: MemberState::Member,
         }
@@ -261,9 +264,9 @@ impl Node {
     /// Reports how `layout` distributes the partitions across the nodes.
     pub(super) fn ring_report(&self, layout: &Layout) -> RingReport {
         let report = layout.report();
-        let copies = layout.copies_report(COPIES);
+        let copies = layout.copies_report(DEFAULT_REPLICATION_FACTOR);
         let names = self.names();
-        let owns = shares(layout);
+        let owns = replica_shares(layout);
         let clamp = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let total: f64 = report.nodes.iter().map(|node| node.fair).sum();
         let mut nodes: Vec<RingNode> = report
@@ -284,9 +287,10 @@ impl Node {
         RingReport {
             layout_version: layout.version().0,
             partitions: layout.partitions().get(),
-            n: u8::try_from(COPIES.min(layout.storage_nodes())).unwrap_or(u8::MAX),
+            n: u8::try_from(DEFAULT_REPLICATION_FACTOR.min(layout.storage_nodes()))
+                .unwrap_or(u8::MAX),
             balance: copies.balance,
-            zone_spread: clamp(well_spread(layout)),
+            zone_spread: clamp(count_zone_spread_partitions(layout)),
             nodes,
         }
     }
@@ -297,8 +301,8 @@ pub(in crate::node) fn name_of(peer: &PeerState) -> String {
 }
 
 fn state_of_member(layout: &Layout, node: NodeId) -> MemberState {
-    let goal = layout.course().goal.as_deref();
-    match goal.is_some_and(|goal| goal.member(node).is_none()) {
+    let target = layout.course().goal.as_deref();
+    match target.is_some_and(|target| target.member(node).is_none()) {
         true => MemberState::Leaving,
         false => MemberState::Member,
     }
@@ -311,13 +315,13 @@ fn member_state(peer: &PeerState, layout: Option<&Layout>, peers: &[PeerState]) 
     match layout {
         Some(layout) if layout.member(peer.node).is_some() => state_of_member(layout, peer.node),
         Some(layout) if is_removed(layout, peer) => MemberState::Removed,
-        None if !is_left_out(peers) || !has_none() => MemberState::Member,
+        None if !any_peer_has_layout(peers) || !has_none() => MemberState::Member,
         _ => MemberState::Waiting,
     }
 }
 
 /// Returns the command that adds the waiting nodes, or `None` if no node is waiting.
-fn adding(nodes: &[NodeStatus]) -> Option<String> {
+fn add_nodes_advice(nodes: &[NodeStatus]) -> Option<String> {
     let waiting = nodes.iter().filter(|node| node.member == MemberState::Waiting);
     let names: Vec<&str> = waiting.map(|node| node.name.as_str()).collect();
     (!names.is_empty()).then(|| format!("quorate node add {}", names.join(" ")))
@@ -325,9 +329,9 @@ fn adding(nodes: &[NodeStatus]) -> Option<String> {
 
 fn health(
     nodes: &[NodeStatus],
-    layout: Option<(&Layout, &Reach)>,
+    layout: Option<(&Layout, &QuorumAvailability)>,
     mut findings: Vec<Finding>,
-    proof: Option<&Proof>,
+    repair_health: Option<&RepairHealth>,
 ) -> Health {
     let members = || nodes.iter().filter(|node| node.member.is_member());
     let up = members().filter(|node| node.liveness == Liveness::Up).count();
@@ -341,9 +345,9 @@ fn health(
             parts.push(format!("layout version {}", layout.version().0));
         }
     }
-    if let Some(proof) = proof {
-        parts.push(proof.summary());
-        findings.extend(proof.findings());
+    if let Some(repair_health) = repair_health {
+        parts.push(repair_health.summary());
+        findings.extend(repair_health.findings());
     }
     findings.sort_by_key(urgency);
     let level = findings.iter().map(|finding| finding.level).max().unwrap_or(HealthLevel::Ok);
@@ -360,7 +364,7 @@ pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{HealthCode, as_serving, is_meant, urgency};
+    use super::{HealthCode, mark_starting_as_down, should_list, urgency};
     use crate::membership::{Liveness, PeerState, facts};
     use crate::ring::{Capacity, Member};
     use crate::types::{NodeId, Zone};
@@ -376,21 +380,24 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_gossips_and_does_not_serve_yet_is_down() {
-        let (own, starting) = (peer(1, Liveness::Up), peer(2, Liveness::Up));
+    fn starting_node_is_reported_as_down() {
+        let (local_node, starting) = (peer(1, Liveness::Up), peer(2, Liveness::Up));
         let mut serving = peer(3, Liveness::Up);
         serving.facts.insert(facts::ZONE.to_owned(), "a".to_owned());
         let mut gone = serving.clone();
         gone.liveness = Liveness::Down;
 
-        let seen = as_serving(vec![own.clone(), starting, serving, gone], own.node);
+        let seen = mark_starting_as_down(
+            vec![local_node.clone(), starting, serving, gone],
+            local_node.node,
+        );
 
         let liveness: Vec<Liveness> = seen.iter().map(|peer| peer.liveness).collect();
         assert_eq!(liveness, [Liveness::Up, Liveness::Down, Liveness::Up, Liveness::Down]);
     }
 
     #[test]
-    fn what_a_node_was_before_it_lost_its_folder_is_no_node_that_is_down() {
+    fn former_identity_is_not_listed() {
         let member = Member {
             node: NodeId::from_bytes([1; 16]),
             zone: Zone::new("a"),
@@ -399,14 +406,14 @@ mod tests {
         };
         let members = [member];
 
-        assert!(is_meant(&peer(1, Liveness::Down), &members));
-        assert!(is_meant(&peer(2, Liveness::Up), &members));
-        assert!(!is_meant(&peer(2, Liveness::Down), &members));
-        assert!(!is_meant(&peer(1, Liveness::Down), &[]), "before the first layout");
+        assert!(should_list(&peer(1, Liveness::Down), &members));
+        assert!(should_list(&peer(2, Liveness::Up), &members));
+        assert!(!should_list(&peer(2, Liveness::Down), &members));
+        assert!(!should_list(&peer(1, Liveness::Down), &[]), "before the first layout");
     }
 
     #[test]
-    fn a_disk_that_fills_up_is_named_after_what_does_not_work_now() {
+    fn nearly_full_disk_sorts_after_current_failures() {
         let mut findings =
             [HealthCode::DiskNearlyFull, HealthCode::NodeDown, HealthCode::PartitionReadOnly]
                 .map(|code| code.finding("", ""));

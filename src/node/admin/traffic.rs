@@ -19,15 +19,15 @@ use crate::env::{NextStep, Step, UnixMillis, Worker};
 use crate::membership::{Liveness, PeerState};
 use crate::node::start::Node;
 
-const STEP: Duration = Duration::from_secs(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of samples retained, which covers one hour.
 const SAMPLES_MAX: usize = 360;
 /// The gossip key under which a node publishes the counts of its last interval.
-const FACT: &str = "traffic";
+const TRAFFIC_FACT: &str = "traffic";
 
 /// Request and byte counts, either since startup or for one interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Counts {
+struct TrafficCounts {
     requests: u64,
     refused: u64,
     failed: u64,
@@ -37,7 +37,7 @@ struct Counts {
     within: [u64; LATENCY_BUCKETS.len()],
 }
 
-impl Counts {
+impl TrafficCounts {
     /// Reads the totals since process start from the Prometheus registry.
     fn now() -> Self {
         let mut counts = Self::default();
@@ -79,36 +79,38 @@ impl Counts {
         self
     }
 
-    fn fact(mut self) -> String {
+    fn to_fact(mut self) -> String {
         self.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
     }
 
     /// Parses a published value, or returns `None` if it is malformed. Trailing numbers that a
     /// later release may add are ignored.
-    fn of_fact(fact: &str) -> Option<Self> {
-        let (mut counts, mut words) = (Self::default(), fact.split(' '));
+    fn from_fact(value: &str) -> Option<Self> {
+        let (mut counts, mut words) = (Self::default(), value.split(' '));
         for number in counts.numbers() {
             *number = words.next()?.parse().ok()?;
         }
         Some(counts)
     }
 
-    /// Estimates the latency quantile `part` in seconds, by linear interpolation within a histogram
+    /// Estimates the latency quantile `fraction` in seconds, by linear interpolation within a histogram
     /// bucket.
-    fn quantile(&self, part: f64) -> Option<f64> {
+    fn quantile(&self, fraction: f64) -> Option<f64> {
         if self.requests == 0 {
             return None;
         }
-        let rank = self.requests as f64 * part;
-        let (mut shorter, mut before) = (0.0, 0.0);
+        let rank = self.requests as f64 * fraction;
+        let (mut lower_bound, mut before) = (0.0, 0.0);
         for (bound, within) in LATENCY_BUCKETS.into_iter().zip(self.within) {
             let within = within as f64;
             if within >= rank {
-                return Some(shorter + (bound - shorter) * (rank - before) / (within - before));
+                return Some(
+                    lower_bound + (bound - lower_bound) * (rank - before) / (within - before),
+                );
             }
-            (shorter, before) = (bound, within);
+            (lower_bound, before) = (bound, within);
         }
-        Some(shorter)
+        Some(lower_bound)
     }
 
     fn sample(self, at: UnixMillis) -> TrafficSample {
@@ -131,101 +133,123 @@ impl Counts {
 /// Returns whether `peer` reports no client traffic in its last interval. A peer that reports
 /// nothing is not considered idle.
 pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
-    let counts = peer.facts.get(FACT).and_then(|fact| Counts::of_fact(fact));
-    counts.is_some_and(|counts| counts == Counts::default())
+    let counts = peer.facts.get(TRAFFIC_FACT).and_then(|value| TrafficCounts::from_fact(value));
+    counts.is_some_and(|counts| counts == TrafficCounts::default())
 }
 
 /// The traffic samples of the last hour. Cloning is cheap.
 #[derive(Clone, Default)]
-pub(in crate::node) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
+pub(in crate::node) struct TrafficHistory(Arc<Mutex<VecDeque<TrafficSample>>>);
 
 struct Sampler {
     node: Weak<Node>,
-    traffic: Traffic,
-    before: Counts,
+    traffic: TrafficHistory,
+    before: TrafficCounts,
 }
 
-impl Traffic {
+impl TrafficHistory {
     /// Starts a worker that takes samples for as long as `node` exists.
-    pub(in crate::node) fn of(node: &Arc<Node>) -> Self {
+    pub(in crate::node) fn start(node: &Arc<Node>) -> Self {
         let traffic = Self::default();
-        let sampler =
-            Sampler { node: Arc::downgrade(node), traffic: traffic.clone(), before: Counts::now() };
+        let sampler = Sampler {
+            node: Arc::downgrade(node),
+            traffic: traffic.clone(),
+            before: TrafficCounts::now(),
+        };
         let step: Step<Sampler> = |sampler| async move { sampler.step() }.boxed();
-        node.workers.start([Worker::new("traffic", NextStep::after(STEP), sampler, step)]);
+        node.workers.start([Worker::new(
+            "traffic",
+            NextStep::after(SAMPLE_INTERVAL),
+            sampler,
+            step,
+        )]);
         traffic
     }
 
     pub(super) fn report(&self) -> TrafficReport {
         let samples = self.0.lock().iter().cloned().collect();
-        TrafficReport { step_seconds: STEP.as_secs(), samples }
+        TrafficReport { step_seconds: SAMPLE_INTERVAL.as_secs(), samples }
     }
 }
 
 impl Sampler {
     fn step(&mut self) -> Option<NextStep> {
         let node = self.node.upgrade()?;
-        let now = Counts::now();
+        let now = TrafficCounts::now();
         let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
         let (gossip, me) = (node.membership.gossip(), node.coordinator.site().node);
-        gossip.publish(FACT, own.fact());
+        gossip.publish(TRAFFIC_FACT, own.to_fact());
         let peers = gossip.peers();
         let others = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
-        let told = others.filter_map(|peer| Counts::of_fact(peer.facts.get(FACT)?));
-        let all = told.fold(own, |sum, counts| sum.combined(counts, u64::saturating_add));
+        let published =
+            others.filter_map(|peer| TrafficCounts::from_fact(peer.facts.get(TRAFFIC_FACT)?));
+        let all = published.fold(own, |sum, counts| sum.combined(counts, u64::saturating_add));
         let mut samples = self.traffic.0.lock();
         if samples.len() >= SAMPLES_MAX {
             samples.pop_front();
         }
         samples.push_back(all.sample(node.seams.clock.wall()));
-        Some(NextStep::after(STEP))
+        Some(NextStep::after(SAMPLE_INTERVAL))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Counts, FACT, Liveness, PeerState, is_idle};
+    use super::{Liveness, PeerState, TRAFFIC_FACT, TrafficCounts, is_idle};
     use crate::types::NodeId;
 
     /// Returns the counts of 100 requests: 80 took between 1 and 2.5 ms, and 20 between 50 and 100
     /// ms.
-    fn example() -> Counts {
+    fn example() -> TrafficCounts {
         let mut within = [100; 16];
         within[..8].copy_from_slice(&[0, 0, 0, 80, 80, 80, 80, 80]);
-        Counts { requests: 100, refused: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
+        TrafficCounts { requests: 100, refused: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
     }
 
     #[test]
-    fn a_fact_is_read_as_it_was_told_or_not_at_all() {
-        assert_eq!(Counts::of_fact(&example().fact()), Some(example()));
-        assert_eq!(Counts::of_fact(&format!("{} 5", example().fact())), Some(example()));
-        assert_eq!(Counts::of_fact("1 2 3"), None);
-        assert_eq!(Counts::of_fact(&example().fact().replace('7', "-7")), None);
+    fn published_counts_round_trip_and_malformed_ones_are_rejected() {
+        assert_eq!(TrafficCounts::from_fact(&example().to_fact()), Some(example()));
+        assert_eq!(
+            TrafficCounts::from_fact(&format!("{} 5", example().to_fact())),
+            Some(example())
+        );
+        assert_eq!(TrafficCounts::from_fact("1 2 3"), None);
+        assert_eq!(TrafficCounts::from_fact(&example().to_fact().replace('7', "-7")), None);
     }
 
     #[test]
-    fn only_a_node_that_tells_of_no_request_and_no_byte_is_idle() {
-        let telling = |counts: Option<Counts>| PeerState {
+    fn node_is_idle_only_if_it_reports_zero_traffic() {
+        let peer_with = |counts: Option<TrafficCounts>| PeerState {
             node: NodeId::from_bytes([1; 16]),
             boot: 1,
             peer_address: ([127, 0, 0, 1], 1).into(),
             liveness: Liveness::Up,
-            facts: counts.map(|counts| (FACT.to_owned(), counts.fact())).into_iter().collect(),
+            facts: counts
+                .map(|counts| (TRAFFIC_FACT.to_owned(), counts.to_fact()))
+                .into_iter()
+                .collect(),
         };
-        let long_download = Counts { bytes_out: 1, ..Counts::default() };
+        let long_download = TrafficCounts { bytes_out: 1, ..TrafficCounts::default() };
 
-        let told = [Some(Counts::default()), Some(long_download), Some(example()), None];
+        let published =
+            [Some(TrafficCounts::default()), Some(long_download), Some(example()), None];
 
-        assert_eq!(told.map(|counts| is_idle(&telling(counts))), [true, false, false, false]);
+        assert_eq!(
+            published.map(|counts| is_idle(&peer_with(counts))),
+            [true, false, false, false]
+        );
     }
 
     #[test]
-    fn quantiles_lie_in_their_buckets() {
+    fn quantiles_are_interpolated_within_buckets() {
         let micros = |part| example().quantile(part).map(|seconds| (seconds * 1e6).round());
 
         assert_eq!(micros(0.4), Some(1_750.0));
         assert_eq!(micros(0.99), Some(97_500.0));
-        assert_eq!(Counts::default().quantile(0.5), None);
-        assert_eq!(Counts { requests: 1, ..Counts::default() }.quantile(0.5), Some(30.0));
+        assert_eq!(TrafficCounts::default().quantile(0.5), None);
+        assert_eq!(
+            TrafficCounts { requests: 1, ..TrafficCounts::default() }.quantile(0.5),
+            Some(30.0)
+        );
     }
 }

@@ -11,7 +11,7 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// Converts a worker's state into its API form, with times relative to `now`.
-fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
+fn worker_info(state: WorkerState, now: Monotonic) -> WorkerInfo {
     let (activity, since, until, is_called) = match state.doing {
         WorkerPhase::Working(since) => (WorkerActivity::Working, Some(since), None, false),
         WorkerPhase::Waiting { until, is_callable } => {
@@ -42,7 +42,7 @@ impl Node {
     /// Lists this node's background workers and their last results.
     pub(super) fn workers_report(&self) -> WorkersReport {
         let now = self.seams.clock.monotonic();
-        let workers = self.workers.states().into_iter().map(|state| info(state, now));
+        let workers = self.workers.states().into_iter().map(|state| worker_info(state, now));
         WorkersReport { node: self.settings.name.clone(), workers: workers.collect() }
     }
 }

@@ -57,13 +57,14 @@ impl Config {
     }
 
     fn check_names(&self, faults: &mut Faults) {
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        let named = |name: &str| (1..=64).contains(&name.len()) && name.chars().all(plain);
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_valid_name =
+            |name: &str| (1..=64).contains(&name.len()) && name.chars().all(is_allowed);
         let form = "must consist of 1 to 64 letters, digits, '-', '_' or '.'";
-        if !named(&self.node.name) {
+        if !is_valid_name(&self.node.name) {
             faults.add("node.name", form);
         }
-        if !named(&self.node.zone) {
+        if !is_valid_name(&self.node.zone) {
             faults.add("node.zone", form);
         }
         if self.node.data_dir.as_os_str().is_empty() {
@@ -92,16 +93,16 @@ impl Config {
         if self.admin.token.as_ref().is_some_and(|it| it.reveal().contains(char::is_control)) {
             faults.add("admin.token", "must not contain line breaks or other control characters");
         }
-        if !self.s3.region.as_deref().is_none_or(named) {
+        if !self.s3.region.as_deref().is_none_or(is_valid_name) {
             faults.add("s3.region", form);
         }
         if let Some(reason) = log_filter::fault(&self.log.filter) {
             faults.add("log.filter", reason);
         }
         for domain in &self.s3.root_domains {
-            let odd = domain.is_empty() || domain.contains([':', '/', '*', ' ']);
+            let is_malformed = domain.is_empty() || domain.contains([':', '/', '*', ' ']);
             let reason = format!("'{domain}' must be a domain without scheme, port or '*'");
-            if odd || domain.starts_with('.') {
+            if is_malformed || domain.starts_with('.') {
                 faults.add("s3.root_domains", reason);
             }
         }
@@ -171,9 +172,9 @@ impl Config {
 
     fn check_amounts(&self, faults: &mut Faults) {
         let (partitions, store) = (self.cluster.partitions, &self.store);
-        let legal = partitions.is_power_of_two() && partitions <= PARTITIONS_MAX;
+        let is_valid = partitions.is_power_of_two() && partitions <= PARTITIONS_MAX;
         let reason = format!("{partitions} is not a power of two between 1 and {PARTITIONS_MAX}");
-        if !legal {
+        if !is_valid {
             faults.add("cluster.partitions", reason);
         }
         let (expect, peers) = (self.cluster.expect, &self.cluster.peers);
@@ -197,27 +198,27 @@ impl Config {
                      time",
             );
         }
-        let least = |faults: &mut Faults, key, value: ByteCount, least: ByteCount| {
-            if value < least {
-                faults.add(key, format!("{value} is below the minimum of {least}"));
+        let at_least = |faults: &mut Faults, key, value: ByteCount, at_least: ByteCount| {
+            if value < at_least {
+                faults.add(key, format!("{value} is below the minimum of {at_least}"));
             }
         };
-        let most = |faults: &mut Faults, key, value: ByteCount, most: ByteCount| {
-            if value > most {
-                faults.add(key, format!("{value} is above the maximum of {most}"));
+        let at_most = |faults: &mut Faults, key, value: ByteCount, at_most: ByteCount| {
+            if value > at_most {
+                faults.add(key, format!("{value} is above the maximum of {at_most}"));
             }
         };
         if let Some(block_cache) = store.block_cache {
-            least(faults, "store.block_cache", block_cache, ByteCount::mib(1));
+            at_least(faults, "store.block_cache", block_cache, ByteCount::mib(1));
         }
-        least(faults, "store.write_buffers", store.write_buffers, ByteCount::mib(4));
-        least(faults, "store.segment_size", store.segment_size, ByteCount::mib(1));
-        most(faults, "store.segment_size", store.segment_size, ByteCount::gib(2));
-        most(faults, "store.inline_max", store.inline_max, ByteCount::kib(256));
-        most(faults, "store.attached_max", store.attached_max, ByteCount::mib(3));
-        least(faults, "store.attached_max", store.attached_max, store.inline_max);
+        at_least(faults, "store.write_buffers", store.write_buffers, ByteCount::mib(4));
+        at_least(faults, "store.segment_size", store.segment_size, ByteCount::mib(1));
+        at_most(faults, "store.segment_size", store.segment_size, ByteCount::gib(2));
+        at_most(faults, "store.inline_max", store.inline_max, ByteCount::kib(256));
+        at_most(faults, "store.attached_max", store.attached_max, ByteCount::mib(3));
+        at_least(faults, "store.attached_max", store.attached_max, store.inline_max);
         let limits = &self.limits;
-        least(faults, "limits.body_bytes", limits.body_bytes, ByteCount::mib(8));
+        at_least(faults, "limits.body_bytes", limits.body_bytes, ByteCount::mib(8));
         if limits.requests < 1 {
             faults.add("limits.requests", "must be at least 1");
         }

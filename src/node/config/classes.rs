@@ -17,23 +17,23 @@ pub struct Classes(pub ClassSettings);
 
 const NAMES: [&str; StorageClass::ALL.len()] = {
     let mut names = [""; StorageClass::ALL.len()];
-    let mut at = 0;
-    while at < names.len() {
-        names[at] = StorageClass::ALL[at].name();
-        at += 1;
+    let mut index = 0;
+    while index < names.len() {
+        names[index] = StorageClass::ALL[index].name();
+        index += 1;
     }
     names
 };
 
 impl<'de> Deserialize<'de> for Classes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_struct("Classes", &NAMES, Section)
+        deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor)
     }
 }
 
-struct Section;
+struct SectionVisitor;
 
-impl<'de> Visitor<'de> for Section {
+impl<'de> Visitor<'de> for SectionVisitor {
     type Value = Classes;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -41,13 +41,13 @@ impl<'de> Visitor<'de> for Section {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Classes, A::Error> {
-        let mut said = ClassSettings::default();
+        let mut settings = ClassSettings::default();
         while let Some(name) = map.next_key::<String>()? {
             let class: StorageClass = name.parse().map_err(de::Error::custom)?;
-            let Setting(keeping) = map.next_value()?;
-            said.0.insert(class, keeping);
+            let Setting(encoding) = map.next_value()?;
+            settings.0.insert(class, encoding);
         }
-        Ok(Classes(said))
+        Ok(Classes(settings))
     }
 }
 
@@ -55,13 +55,13 @@ struct Setting(RedundancyScheme);
 
 impl<'de> Deserialize<'de> for Setting {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(OneSetting).map(Self)
+        deserializer.deserialize_any(SettingVisitor).map(Self)
     }
 }
 
-struct OneSetting;
+struct SettingVisitor;
 
-impl<'de> Visitor<'de> for OneSetting {
+impl<'de> Visitor<'de> for SettingVisitor {
     type Value = RedundancyScheme;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,14 +75,14 @@ impl<'de> Visitor<'de> for OneSetting {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RedundancyScheme, A::Error> {
-        let mut keeping = None;
+        let mut encoding = None;
         while let Some(key) = map.next_key::<String>()? {
             if key != "code" {
                 return Err(de::Error::unknown_field(&key, &["code"]));
             }
             let text: String = map.next_value()?;
-            keeping = Some(Self.visit_str(&text)?);
+            encoding = Some(Self.visit_str(&text)?);
         }
-        keeping.ok_or_else(|| de::Error::missing_field("code"))
+        encoding.ok_or_else(|| de::Error::missing_field("code"))
     }
 }

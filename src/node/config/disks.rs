@@ -23,19 +23,19 @@ fn is_same(one: &Path, other: &Path) -> bool {
 /// Returns the reasons why the configured disks cannot be used together. A missing directory is not
 /// a fault, because the node runs without it.
 pub(super) fn faults(node: &Node) -> Vec<String> {
-    let own = ["segments", "meta", "tls"].map(|name| node.data_dir.join(name));
-    let fault = |(place, disk): (usize, &std::path::PathBuf)| {
+    let internal = ["segments", "meta", "tls"].map(|name| node.data_dir.join(name));
+    let fault = |(index, disk): (usize, &std::path::PathBuf)| {
         let shown = disk.display();
         if !disk.is_absolute() {
             return Some(format!("'{shown}' must be an absolute path"));
         }
-        if own.iter().any(|own| is_same(own, disk)) {
+        if internal.iter().any(|internal| is_same(internal, disk)) {
             return Some(format!(
                 "'{shown}' is an internal subdirectory of node.data_dir: list node.data_dir \
                  itself instead"
             ));
         }
-        let earlier = node.disks[..place].iter().find(|earlier| is_same(earlier, disk))?;
+        let earlier = node.disks[..index].iter().find(|earlier| is_same(earlier, disk))?;
         Some(format!(
             "'{shown}' is the same directory as '{}': list it only once",
             earlier.display()
@@ -50,25 +50,28 @@ mod tests {
 
     use super::{Node, faults};
 
-    fn of(disks: &[PathBuf]) -> Vec<String> {
+    fn faults_of(disks: &[PathBuf]) -> Vec<String> {
         faults(&Node { data_dir: "/srv/q".into(), disks: disks.to_vec(), ..Node::default() })
     }
 
     #[test]
-    fn the_same_folder_is_refused_however_it_is_written() {
+    fn duplicate_directory_is_rejected_in_any_spelling() {
         let root = tempfile::tempdir().unwrap();
-        let (folder, link) = (root.path().join("a"), root.path().join("link"));
-        std::fs::create_dir(&folder).unwrap();
-        std::os::unix::fs::symlink(&folder, &link).unwrap();
+        let (directory, link) = (root.path().join("a"), root.path().join("link"));
+        std::fs::create_dir(&directory).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
 
-        assert!(of(&[folder, link])[0].contains("is the same directory as"));
-        assert!(of(&["/not/there".into(), "/not//there/".into()])[0].contains("list it only once"));
+        assert!(faults_of(&[directory, link])[0].contains("is the same directory as"));
+        assert!(
+            faults_of(&["/not/there".into(), "/not//there/".into()])[0]
+                .contains("list it only once")
+        );
     }
 
     #[test]
-    fn the_data_folder_may_be_named_and_its_parts_may_not() {
-        assert!(of(&["/srv/q".into(), "/not/there".into(), "/nor/here".into()]).is_empty());
-        assert!(of(&["/srv/q/segments".into()])[0].contains("list node.data_dir itself"));
-        assert!(of(&["disk".into()])[0].contains("absolute path"));
+    fn data_directory_is_allowed_but_its_subdirectories_are_not() {
+        assert!(faults_of(&["/srv/q".into(), "/not/there".into(), "/nor/here".into()]).is_empty());
+        assert!(faults_of(&["/srv/q/segments".into()])[0].contains("list node.data_dir itself"));
+        assert!(faults_of(&["disk".into()])[0].contains("absolute path"));
     }
 }

@@ -12,7 +12,7 @@ const PEERS: &str = "QUORATE_CLUSTER__PEERS";
 
 /// The mode of a node that starts without a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fileless {
+pub enum FilelessMode {
     /// A production server.
     Server,
     /// A development server: it listens only on loopback, enables HTTPS, and logs only warnings and
@@ -22,7 +22,7 @@ pub enum Fileless {
 
 /// The user who starts the node, which determines the default data directory.
 #[derive(Clone, Copy, Debug)]
-pub struct Starter<'a> {
+pub struct StartingUser<'a> {
     /// Whether the user is root.
     pub is_root: bool,
     /// The user's home directory.
@@ -35,8 +35,8 @@ impl Config {
     /// # Errors
     /// Returns a [`ConfigError`] that names the invalid variable.
     pub fn without_file(
-        fileless: Fileless,
-        starter: Starter<'_>,
+        fileless: FilelessMode,
+        starter: StartingUser<'_>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let environment: Vec<(String, String)> = environment.collect();
@@ -51,29 +51,29 @@ impl Config {
     }
 }
 
-impl Fileless {
+impl FilelessMode {
     /// Returns the defaults that differ from those of a configuration file.
-    fn defaults(self, starter: Starter<'_>) -> Vec<(&'static str, String)> {
+    fn defaults(self, starter: StartingUser<'_>) -> Vec<(&'static str, String)> {
         let mut defaults: Vec<(&'static str, String)> = Vec::new();
-        let mut say = |variable, value: &str| defaults.push((variable, value.to_owned()));
+        let mut set = |variable, value: &str| defaults.push((variable, value.to_owned()));
         if self == Self::Dev {
-            say("QUORATE_NODE__NAME", "dev");
-            say("QUORATE_NODE__CAPACITY", "10GiB");
-            say("QUORATE_S3__LISTEN", "127.0.0.1:9000");
-            say("QUORATE_S3__TLS_LISTEN", "127.0.0.1:9003");
-            say("QUORATE_S3__ROOT_DOMAINS", "localhost");
-            say("QUORATE_KV__LISTEN", "127.0.0.1:9004");
-            say("QUORATE_PEER__LISTEN", "127.0.0.1:9002");
-            say("QUORATE_LOG__FILTER", "warn");
+            set("QUORATE_NODE__NAME", "dev");
+            set("QUORATE_NODE__CAPACITY", "10GiB");
+            set("QUORATE_S3__LISTEN", "127.0.0.1:9000");
+            set("QUORATE_S3__TLS_LISTEN", "127.0.0.1:9003");
+            set("QUORATE_S3__ROOT_DOMAINS", "localhost");
+            set("QUORATE_KV__LISTEN", "127.0.0.1:9004");
+            set("QUORATE_PEER__LISTEN", "127.0.0.1:9002");
+            set("QUORATE_LOG__FILTER", "warn");
         }
-        let folder = match self {
+        let directory = match self {
             Self::Server if starter.is_root => None,
             Self::Server => Some("quorate"),
             Self::Dev => Some("quorate-dev"),
         };
-        if let (Some(folder), Some(home)) = (folder, starter.home.and_then(Path::to_str)) {
-            let data = Path::new(home).join(".local/share").join(folder);
-            say("QUORATE_NODE__DATA_DIR", &data.to_string_lossy());
+        if let (Some(directory), Some(home)) = (directory, starter.home.and_then(Path::to_str)) {
+            let data = Path::new(home).join(".local/share").join(directory);
+            set("QUORATE_NODE__DATA_DIR", &data.to_string_lossy());
         }
         defaults
     }
@@ -83,28 +83,35 @@ impl Fileless {
 mod tests {
     use std::path::Path;
 
-    use super::{Fileless, Starter};
+    use super::{FilelessMode, StartingUser};
     use crate::node::config::Config;
 
-    fn config(fileless: Fileless, user: &str, said: &[(&str, &str)]) -> Config {
+    fn config(fileless: FilelessMode, user: &str, variables: &[(&str, &str)]) -> Config {
         let home = Some(Path::new("/home/ada"));
-        let starter = Starter { is_root: user == "root", home };
-        let said = said.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
-        Config::without_file(fileless, starter, said).unwrap()
+        let starter = StartingUser { is_root: user == "root", home };
+        let variables =
+            variables.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
+        Config::without_file(fileless, starter, variables).unwrap()
     }
 
     #[test]
-    fn data_lies_where_its_owner_may_write() {
-        let folder = |fileless, user| config(fileless, user, &[]).node.data_dir;
+    fn default_data_directory_depends_on_the_user() {
+        let directory = |fileless, user| config(fileless, user, &[]).node.data_dir;
 
-        assert_eq!(folder(Fileless::Server, "root"), Path::new("/var/lib/quorate"));
-        assert_eq!(folder(Fileless::Server, "ada"), Path::new("/home/ada/.local/share/quorate"));
-        assert_eq!(folder(Fileless::Dev, "root"), Path::new("/home/ada/.local/share/quorate-dev"));
+        assert_eq!(directory(FilelessMode::Server, "root"), Path::new("/var/lib/quorate"));
+        assert_eq!(
+            directory(FilelessMode::Server, "ada"),
+            Path::new("/home/ada/.local/share/quorate")
+        );
+        assert_eq!(
+            directory(FilelessMode::Dev, "root"),
+            Path::new("/home/ada/.local/share/quorate-dev")
+        );
     }
 
     #[test]
-    fn only_a_node_without_peers_founds_a_cluster_alone() {
-        let expect = |said| config(Fileless::Server, "root", said).cluster.expect;
+    fn only_a_node_without_peers_defaults_to_a_single_node_cluster() {
+        let expect = |variables| config(FilelessMode::Server, "root", variables).cluster.expect;
 
         assert_eq!(expect(&[]), 1);
         assert_eq!(expect(&[("QUORATE_CLUSTER__PEERS", "q2:9002")]), 0);
@@ -112,10 +119,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_for_trying_things_out_is_for_this_machine_unless_variables_say_else() {
-        let said = [("QUORATE_S3__LISTEN", "0.0.0.0:8000"), ("QUORATE_LOG__FILTER", "debug")];
+    fn dev_mode_listens_on_loopback_unless_overridden() {
+        let variables = [("QUORATE_S3__LISTEN", "0.0.0.0:8000"), ("QUORATE_LOG__FILTER", "debug")];
 
-        let config = config(Fileless::Dev, "ada", &said);
+        let config = config(FilelessMode::Dev, "ada", &variables);
 
         assert!(config.kv.listen.ip().is_loopback() && config.admin.listen.ip().is_loopback());
         assert!(config.peer.listen.ip().is_loopback());

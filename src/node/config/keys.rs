@@ -40,7 +40,7 @@ pub(super) fn nearest(unknown: &str, known: &[&'static str]) -> Option<&'static 
     known
         .iter()
         .map(|name| (strsim::jaro_winkler(unknown, name), *name))
-        .filter(|(likeness, _)| *likeness > 0.7)
+        .filter(|(similarity, _)| *similarity > 0.7)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, name)| name)
 }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typing_error_finds_its_key() {
+    fn typo_suggests_the_intended_key() {
         assert_eq!(nearest("listn", keys_of("s3").unwrap()), Some("listen"));
         assert_eq!(nearest("secretfile", keys_of("cluster").unwrap()), Some("secret_file"));
         assert_eq!(nearest("zzz", sections()), None);

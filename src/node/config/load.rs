@@ -111,7 +111,7 @@ impl Config {
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         for (variable, text) in environment {
-            variables::put(&mut table, &variable, &text)?;
+            variables::apply(&mut table, &variable, &text)?;
         }
         let mut config = Self::deserialize(Value::Table(table)).map_err(|error| {
             ConfigError::Malformed { origin: "configuration".to_owned(), reason: error.to_string() }
@@ -166,7 +166,7 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
     };
     let document = DeTable::parse(&text).map_err(|error| {
         let line = line_of(&text, error.span()).and_then(|line| text.lines().nth(line - 1));
-        let reason = format!("{}{}", error.message(), line.map(copied).unwrap_or_default());
+        let reason = format!("{}{}", error.message(), line.map(paste_hint).unwrap_or_default());
         ConfigError::Malformed { origin: at(error.span()).to_string(), reason }
     })?;
     for (section, value) in document.get_ref() {
@@ -209,12 +209,12 @@ pub(super) fn known_key(
 
 /// Returns a hint for a line that was pasted from a web page with a code fence, typographic quotes
 /// or non-breaking spaces. Returns an empty string for any other line.
-fn copied(line: &str) -> String {
+fn paste_hint(line: &str) -> String {
     if line.trim_start().starts_with("```") {
         return "; this line is a Markdown code fence: delete it".to_owned();
     }
-    let set = line.chars().find(|c| "“”„‘’«»\u{a0}\u{202f}".contains(*c));
-    set.map_or_else(String::new, |c| {
+    let typographic = line.chars().find(|c| "“”„‘’«»\u{a0}\u{202f}".contains(*c));
+    typographic.map_or_else(String::new, |c| {
         format!(
             "; this line contains U+{:04X}, a typographic quote or space: replace it with the \
              ASCII character",

@@ -28,7 +28,7 @@ const DOMAIN: &str = "MINIO_DOMAIN";
 /// The variables that name the drives, in order of precedence.
 const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
 /// Variables that Quorate applies, in addition to [`VOLUMES`] and the credential variables.
-const FOLLOWED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
+const SUPPORTED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
 
 /// Variables that determine where or how data is stored but have no equivalent in Quorate, each
 /// with a remedy. A name that ends in `_` is a prefix.
@@ -94,7 +94,8 @@ impl MinioVariables {
     pub fn check(&self) -> Result<(), MinioError> {
         for (patterns, remedy) in UNSUPPORTED {
             let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
-            let set = self.0.iter().filter(|(name, it)| is_listed(name) && is_demand(name, it));
+            let set =
+                self.0.iter().filter(|(name, it)| is_listed(name) && enables_feature(name, it));
             let names: Vec<&str> = set.map(|(name, _)| name.as_str()).collect();
             if !names.is_empty() {
                 return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
@@ -109,7 +110,7 @@ impl MinioVariables {
     /// Returns a [`MinioError`] if the value is not a Boolean.
     pub fn encrypts_all(&self) -> Result<bool, MinioError> {
         let Some(value) = self.0.get(AUTO_ENCRYPTION) else { return Ok(false) };
-        switch(value).ok_or_else(|| {
+        parse_switch(value).ok_or_else(|| {
             rejected(AUTO_ENCRYPTION, format!("expected on or off, but found '{value}'"))
         })
     }
@@ -161,16 +162,16 @@ fn is_match(pattern: &str, name: &str) -> bool {
 
 /// Returns whether a variable in [`UNSUPPORTED`] enables its feature. `EC:0` requests no
 /// redundancy, so it does not.
-fn is_demand(name: &str, value: &str) -> bool {
+fn enables_feature(name: &str, value: &str) -> bool {
     match name {
         AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
         // MinIO's image always sets this variable, and MinIO ignores it unless the file exists.
         KEY_FILE => secret_path(value).exists(),
-        _ => switch(value) != Some(false) && trim_value(value) != "EC:0",
+        _ => parse_switch(value) != Some(false) && trim_value(value) != "EC:0",
     }
 }
 
-fn switch(value: &str) -> Option<bool> {
+fn parse_switch(value: &str) -> Option<bool> {
     match trim_value(value).to_ascii_lowercase().as_str() {
         "on" | "true" | "t" | "1" | "enabled" => Some(true),
         "off" | "false" | "f" | "0" | "disabled" => Some(false),
@@ -214,11 +215,11 @@ pub fn with_minio_env_file(
 }
 
 /// Returns the MinIO variables among `names` that Quorate ignores.
-pub fn unread_of_minio(names: impl Iterator<Item = String>) -> Vec<String> {
+pub fn ignored_minio_variables(names: impl Iterator<Item = String>) -> Vec<String> {
     let is_read = |name: &str| {
         CREDENTIAL_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
             || VOLUMES.contains(&name)
-            || FOLLOWED.contains(&name)
+            || SUPPORTED.contains(&name)
     };
     names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
 }

@@ -13,13 +13,13 @@ mod check;
 mod classes;
 mod disks;
 mod fileless;
-mod kept;
+mod generated;
 mod keys;
 mod load;
 mod minio;
+mod normalized;
 mod root;
 mod sections;
-mod understood;
 mod values;
 mod variables;
 
@@ -28,15 +28,15 @@ mod tests;
 
 pub use check::Fault;
 pub use classes::Classes;
-pub use fileless::{Fileless, Starter};
-pub(super) use kept::derived_admin_token;
-pub use kept::{Completed, Kept, KeptError};
+pub use fileless::{FilelessMode, StartingUser};
+pub(super) use generated::derived_admin_token;
+pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};
 pub use load::ConfigError;
 pub use minio::{
-    DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, unread_of_minio,
+    DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, ignored_minio_variables,
     with_minio_env_file,
 };
-pub use root::{Beginning, BeginningError, RootCredential};
+pub use root::{InitialResources, InitialResourcesError, RootCredential};
 pub use sections::{
     Admin, Cluster, Config, Console, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,
 };

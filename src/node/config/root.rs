@@ -10,21 +10,21 @@ use crate::types::decode_text;
 
 use super::values::Secret;
 
-const ID: Names = Names {
-    ours: "QUORATE_ROOT_ACCESS_KEY_ID",
-    of_minio: "MINIO_ROOT_USER",
+const ID: VariableNames = VariableNames {
+    quorate: "QUORATE_ROOT_ACCESS_KEY_ID",
+    minio: "MINIO_ROOT_USER",
     deprecated: Some("MINIO_ACCESS_KEY"),
 };
-const SECRET: Names = Names {
-    ours: "QUORATE_ROOT_SECRET_ACCESS_KEY",
-    of_minio: "MINIO_ROOT_PASSWORD",
+const SECRET: VariableNames = VariableNames {
+    quorate: "QUORATE_ROOT_SECRET_ACCESS_KEY",
+    minio: "MINIO_ROOT_PASSWORD",
     deprecated: Some("MINIO_SECRET_KEY"),
 };
-const BUCKETS: Names =
-    Names { ours: "QUORATE_BUCKETS", of_minio: "MINIO_DEFAULT_BUCKETS", deprecated: None };
+const BUCKETS: VariableNames =
+    VariableNames { quorate: "QUORATE_BUCKETS", minio: "MINIO_DEFAULT_BUCKETS", deprecated: None };
 /// MinIO's variables that this module reads, each also with the suffix `_FILE`.
 pub(super) const CREDENTIAL_VARIABLES: [&str; 5] =
-    [ID.of_minio, SECRET.of_minio, BUCKETS.of_minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
+    [ID.minio, SECRET.minio, BUCKETS.minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
 /// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files exist.
 const IMAGE_DEFAULT_FILES: [&str; 2] = ["access_key", "secret_key"];
 /// The directory for container secrets, in which MinIO looks up relative file names.
@@ -44,7 +44,7 @@ pub struct RootCredential {
 
 /// The resources and settings to provision once the cluster is serving.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Beginning {
+pub struct InitialResources {
     /// The root credential, if there is one.
     pub root: Option<RootCredential>,
     /// The buckets to create, which the root credential owns.
@@ -55,7 +55,7 @@ pub struct Beginning {
 
 /// An error in the variables that specify the root credential or the initial buckets.
 #[derive(Debug, thiserror::Error)]
-pub enum BeginningError {
+pub enum InitialResourcesError {
     /// Two variables for the same setting have different values.
     #[error("{one} and {other} have different values: set only one of them")]
     Twice {
@@ -92,22 +92,22 @@ pub enum BeginningError {
     },
 }
 
-struct Names {
-    ours: &'static str,
-    of_minio: &'static str,
+struct VariableNames {
+    quorate: &'static str,
+    minio: &'static str,
     /// MinIO's deprecated name, which is used only if no current variable specifies a credential.
     deprecated: Option<&'static str>,
 }
 
 /// A value and the variable that supplied it, either directly or through a file.
-struct Said {
+struct VariableValue {
     variable: String,
     value: String,
 }
 
 impl RootCredential {
     /// Creates a credential from values that a node generated or derived.
-    pub(super) fn own(access_key_id: &str, secret: &str) -> Self {
+    pub(super) fn generated(access_key_id: &str, secret: &str) -> Self {
         let (access_key_id, secret) = (access_key_id.to_owned(), Secret::new(secret));
         Self { access_key_id, secret_access_key: secret, is_given: false }
     }
@@ -117,24 +117,25 @@ impl RootCredential {
     pub(in crate::node) fn derive(keys: &ClusterSecret) -> Self {
         let id = hex::encode_upper(&keys.derive("root access key id")[..9]);
         let secret = hex::encode(&keys.derive("root secret access key")[..20]);
-        Self::own(&format!("QK{id}"), &secret)
+        Self::generated(&format!("QK{id}"), &secret)
     }
 }
 
-impl Beginning {
+impl InitialResources {
     /// Reads the root credential and the initial buckets from `environment`. An empty variable
     /// counts as unset.
     ///
     /// # Errors
-    /// Returns a [`BeginningError`] that names the invalid variable.
+    /// Returns a [`InitialResourcesError`] that names the invalid variable.
     pub fn read(
         environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self, BeginningError> {
+    ) -> Result<Self, InitialResourcesError> {
         let environment: BTreeMap<String, String> = environment.collect();
-        let half = |given: &Said, names: &Names| BeginningError::Half {
-            given: given.variable.clone(),
-            missing: names.like(given),
-        };
+        let incomplete =
+            |given: &VariableValue, names: &VariableNames| InitialResourcesError::Half {
+                given: given.variable.clone(),
+                missing: names.matching_name(given),
+            };
         let given = match (ID.read(&environment)?, SECRET.read(&environment)?) {
             (None, None) => {
                 (ID.read_deprecated(&environment), SECRET.read_deprecated(&environment))
@@ -143,32 +144,41 @@ impl Beginning {
         };
         let root = match given {
             (None, None) => None,
-            (Some(id), None) => return Err(half(&id, &SECRET)),
-            (None, Some(secret)) => return Err(half(&secret, &ID)),
+            (Some(id), None) => return Err(incomplete(&id, &SECRET)),
+            (None, Some(secret)) => return Err(incomplete(&secret, &ID)),
             (Some(id), Some(secret)) => Some(credential(id, secret)?),
         };
-        let buckets = BUCKETS.read(&environment)?.map(|said| buckets(&said)).transpose()?;
+        let buckets = BUCKETS
+            .read(&environment)?
+            .map(|variable_value| buckets(&variable_value))
+            .transpose()?;
         Ok(Self { root, buckets: buckets.unwrap_or_default(), encrypts_all: false })
     }
 }
 
-impl Names {
+impl VariableNames {
     /// Returns this setting's variable name in the same naming scheme as `given`.
-    fn like(&self, given: &Said) -> &'static str {
+    fn matching_name(&self, given: &VariableValue) -> &'static str {
         match (given.variable.as_str(), self.deprecated) {
             ("MINIO_ACCESS_KEY" | "MINIO_SECRET_KEY", Some(deprecated)) => deprecated,
-            (variable, _) if variable.starts_with("MINIO_") => self.of_minio,
-            _ => self.ours,
+            (variable, _) if variable.starts_with("MINIO_") => self.minio,
+            _ => self.quorate,
         }
     }
 
-    fn read(&self, environment: &BTreeMap<String, String>) -> Result<Option<Said>, BeginningError> {
-        let ours = [said(environment, self.ours), said_in_file(environment, self.ours)?];
-        let mut given = ours.into_iter().chain([self.read_minio(environment)?]).flatten();
+    fn read(
+        &self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Option<VariableValue>, InitialResourcesError> {
+        let quorate = [
+            variable_value(environment, self.quorate),
+            value_from_file(environment, self.quorate)?,
+        ];
+        let mut given = quorate.into_iter().chain([self.read_minio(environment)?]).flatten();
         let Some(first) = given.next() else { return Ok(None) };
         match given.find(|other| other.value != first.value) {
             Some(other) => {
-                Err(BeginningError::Twice { one: first.variable, other: other.variable })
+                Err(InitialResourcesError::Twice { one: first.variable, other: other.variable })
             }
             None => Ok(Some(first)),
         }
@@ -180,30 +190,32 @@ impl Names {
     fn read_minio(
         &self,
         environment: &BTreeMap<String, String>,
-    ) -> Result<Option<Said>, BeginningError> {
+    ) -> Result<Option<VariableValue>, InitialResourcesError> {
         let mut missing = None;
-        for name in [self.of_minio].into_iter().chain(self.deprecated) {
-            match said_in_file(environment, name) {
-                Ok(Some(said)) if !said.value.is_empty() => return Ok(Some(said)),
+        for name in [self.minio].into_iter().chain(self.deprecated) {
+            match value_from_file(environment, name) {
+                Ok(Some(variable_value)) if !variable_value.value.is_empty() => {
+                    return Ok(Some(variable_value));
+                }
                 Ok(_) => {}
-                Err(BeginningError::Unreadable { variable, path, source })
+                Err(InitialResourcesError::Unreadable { variable, path, source })
                     if source.kind() == std::io::ErrorKind::NotFound =>
                 {
                     let is_default = IMAGE_DEFAULT_FILES.iter().any(|it| path == Path::new(it));
-                    let error = BeginningError::Unreadable { variable, path, source };
+                    let error = InitialResourcesError::Unreadable { variable, path, source };
                     missing = missing.or((!is_default).then_some(error));
                 }
                 Err(error) => return Err(error),
             }
         }
-        match (said(environment, self.of_minio), missing) {
+        match (variable_value(environment, self.minio), missing) {
             (None, Some(error)) if self.read_deprecated(environment).is_none() => Err(error),
             (plain, _) => Ok(plain),
         }
     }
 
-    fn read_deprecated(&self, environment: &BTreeMap<String, String>) -> Option<Said> {
-        said(environment, self.deprecated?)
+    fn read_deprecated(&self, environment: &BTreeMap<String, String>) -> Option<VariableValue> {
+        variable_value(environment, self.deprecated?)
     }
 }
 
@@ -212,13 +224,13 @@ impl Names {
 /// MinIO's variables are trimmed completely, as MinIO does. From Quorate's variables, only a
 /// trailing line ending is removed, which `echo` and editors add to Kubernetes secrets. An existing
 /// secret that ends with a space therefore stays valid.
-fn said(environment: &BTreeMap<String, String>, variable: &str) -> Option<Said> {
+fn variable_value(environment: &BTreeMap<String, String>, variable: &str) -> Option<VariableValue> {
     let value = environment.get(variable).filter(|value| !value.trim().is_empty())?;
     let value = match variable.starts_with("MINIO_") {
         true => value.trim(),
         false => value.trim_end_matches(['\r', '\n']),
     };
-    Some(Said { variable: variable.to_owned(), value: value.to_owned() })
+    Some(VariableValue { variable: variable.to_owned(), value: value.to_owned() })
 }
 
 /// Resolves the value of a `_FILE` variable to a path. A container secret with that name takes
@@ -228,22 +240,31 @@ pub(super) fn secret_path(name: &str) -> PathBuf {
     if secret.is_file() { secret } else { PathBuf::from(name) }
 }
 
-fn said_in_file(
+fn value_from_file(
     environment: &BTreeMap<String, String>,
     variable: &str,
-) -> Result<Option<Said>, BeginningError> {
-    let Some(file) = said(environment, &format!("{variable}_FILE")) else { return Ok(None) };
+) -> Result<Option<VariableValue>, InitialResourcesError> {
+    let Some(file) = variable_value(environment, &format!("{variable}_FILE")) else {
+        return Ok(None);
+    };
     let path = secret_path(&file.value);
     match std::fs::read(&path).and_then(|bytes| decode_text(bytes).map_err(std::io::Error::other)) {
-        Ok(text) => Ok(Some(Said { variable: file.variable, value: text.trim().to_owned() })),
-        Err(source) => Err(BeginningError::Unreadable { variable: file.variable, path, source }),
+        Ok(text) => {
+            Ok(Some(VariableValue { variable: file.variable, value: text.trim().to_owned() }))
+        }
+        Err(source) => {
+            Err(InitialResourcesError::Unreadable { variable: file.variable, path, source })
+        }
     }
 }
 
-fn credential(id: Said, secret: Said) -> Result<RootCredential, BeginningError> {
+fn credential(
+    id: VariableValue,
+    secret: VariableValue,
+) -> Result<RootCredential, InitialResourcesError> {
     check_credential(&id.value, &secret.value).map_err(|error| {
         let variable = format!("{} and {}", id.variable, secret.variable);
-        BeginningError::Refused { variable, reason: error.to_string() }
+        InitialResourcesError::Refused { variable, reason: error.to_string() }
     })?;
     let secret_access_key = Secret::new(secret.value);
     Ok(RootCredential { access_key_id: id.value, secret_access_key, is_given: true })
@@ -251,11 +272,13 @@ fn credential(id: Said, secret: Said) -> Result<RootCredential, BeginningError> 
 
 /// Parses bucket names separated by commas, semicolons or white space. A name may be followed by a
 /// colon and a MinIO access policy, which must be `none` or `private`.
-fn buckets(said: &Said) -> Result<Vec<BucketName>, BeginningError> {
-    let refused =
-        |reason: String| BeginningError::Refused { variable: said.variable.clone(), reason };
+fn buckets(variable_value: &VariableValue) -> Result<Vec<BucketName>, InitialResourcesError> {
+    let refused = |reason: String| InitialResourcesError::Refused {
+        variable: variable_value.variable.clone(),
+        reason,
+    };
     let mut found = Vec::new();
-    let items = said.value.split([',', ';', ' ', '\t', '\n', '\r']);
+    let items = variable_value.value.split([',', ';', ' ', '\t', '\n', '\r']);
     for item in items.filter(|item| !item.is_empty()) {
         let (name, policy) = item.split_once(':').unwrap_or((item, "none"));
         if !matches!(policy, "none" | "private") {
@@ -276,22 +299,23 @@ fn buckets(said: &Said) -> Result<Vec<BucketName>, BeginningError> {
 
 #[cfg(test)]
 mod tests {
-    use super::Beginning;
+    use super::InitialResources;
 
-    fn read(said: &[(&str, &str)]) -> Result<Beginning, String> {
-        let said = said.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
-        Beginning::read(said).map_err(|error| error.to_string())
+    fn read(variable_value: &[(&str, &str)]) -> Result<InitialResources, String> {
+        let variable_value =
+            variable_value.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
+        InitialResources::read(variable_value).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn what_minio_is_told_is_understood() {
-        let said = [
+    fn minio_variables_are_parsed() {
+        let variable_value = [
             ("MINIO_ROOT_USER", "minioadmin"),
             ("MINIO_ROOT_PASSWORD", "12345678"),
             ("MINIO_DEFAULT_BUCKETS", "one:none, two;three\nfour two"),
         ];
 
-        let beginning = read(&said).unwrap();
+        let beginning = read(&variable_value).unwrap();
 
         let root = beginning.root.unwrap();
         assert_eq!(root.access_key_id, "minioadmin");
@@ -301,31 +325,31 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_by_variables_without_a_value() {
-        let said = [("QUORATE_ROOT_ACCESS_KEY_ID", ""), ("QUORATE_BUCKETS", " ")];
+    fn empty_variables_count_as_unset() {
+        let variable_value = [("QUORATE_ROOT_ACCESS_KEY_ID", ""), ("QUORATE_BUCKETS", " ")];
 
-        assert_eq!(read(&said).unwrap(), Beginning::default());
+        assert_eq!(read(&variable_value).unwrap(), InitialResources::default());
     }
 
     #[test]
     fn secrets_are_read_from_their_files() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("password");
         std::fs::write(&file, "long enough\n").unwrap();
-        let said =
+        let variable_value =
             |file: &str| read(&[("MINIO_ROOT_USER", "ada"), ("MINIO_ROOT_PASSWORD_FILE", file)]);
 
-        let root = said(file.to_str().unwrap()).unwrap().root.unwrap();
-        let missing = said("/nowhere/password").unwrap_err();
+        let root = variable_value(file.to_str().unwrap()).unwrap().root.unwrap();
+        let missing = variable_value("/nowhere/password").unwrap_err();
 
         assert_eq!(root.secret_access_key.reveal(), "long enough");
         assert!(missing.starts_with("MINIO_ROOT_PASSWORD_FILE: cannot read '/nowhere/password'"));
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_the_variable() {
+    fn invalid_value_is_rejected_with_its_variable() {
         let (id, secret) = ("QUORATE_ROOT_ACCESS_KEY_ID", "QUORATE_ROOT_SECRET_ACCESS_KEY");
-        for (said, words) in [
+        for (variable_value, words) in [
             (&[(id, "ada")][..], "QUORATE_ROOT_ACCESS_KEY_ID is set and QUORATE_ROOT_SECRET"),
             (&[("MINIO_ROOT_PASSWORD", "12345678")], "MINIO_ROOT_USER is not"),
             (&[(id, "ada"), (secret, "short")], "at least 8 characters"),
@@ -333,7 +357,7 @@ mod tests {
             (&[("QUORATE_BUCKETS", "ok,No_Good")], "QUORATE_BUCKETS: "),
             (&[("MINIO_DEFAULT_BUCKETS", "site:public")], "'site:public'"),
         ] {
-            let refused = read(said).unwrap_err();
+            let refused = read(variable_value).unwrap_err();
             assert!(refused.contains(words), "{refused}");
         }
     }

@@ -145,7 +145,7 @@ pub struct Peer {
 
 impl Default for Peer {
     fn default() -> Self {
-        Self { listen: everywhere(9002), advertise: None, tcp: true }
+        Self { listen: wildcard_address(9002), advertise: None, tcp: true }
     }
 }
 
@@ -184,7 +184,7 @@ pub struct S3 {
 impl Default for S3 {
     fn default() -> Self {
         Self {
-            listen: everywhere(9000),
+            listen: wildcard_address(9000),
             tls_listen: None,
             tls_cert: None,
             tls_key: None,
@@ -212,7 +212,7 @@ pub struct Kv {
 
 impl Default for Kv {
     fn default() -> Self {
-        Self { listen: everywhere(9004), tls_listen: None }
+        Self { listen: wildcard_address(9004), tls_listen: None }
     }
 }
 
@@ -414,6 +414,6 @@ impl FromStr for LogFormat {
     }
 }
 
-fn everywhere(port: u16) -> SocketAddr {
+fn wildcard_address(port: u16) -> SocketAddr {
     SocketAddr::new(listener::all_addresses(), port)
 }

@@ -10,20 +10,20 @@ use crate::types::ByteCount;
 
 const DOCUMENTED: &str = include_str!("../../../config/quorate.toml");
 
-fn written(text: &str) -> (tempfile::TempDir, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("quorate.toml");
+fn write_config(text: &str) -> (tempfile::TempDir, PathBuf) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("quorate.toml");
     std::fs::write(&path, text).unwrap();
-    (folder, path)
+    (directory, path)
 }
 
 fn load(text: &str, environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    let (_folder, path) = written(text);
+    let (_directory, path) = write_config(text);
     let environment = environment.iter().map(|(key, value)| ((*key).into(), (*value).into()));
     Config::load(Some(&path), environment)
 }
 
-fn usable() -> Config {
+fn valid_config() -> Config {
     let mut config = Config::default();
     config.node.name = "n1".to_owned();
     config.cluster.secret = Some(Secret::new("0123456789abcdef"));
@@ -33,7 +33,7 @@ fn usable() -> Config {
 }
 
 #[test]
-fn bulk_goes_by_tcp_unless_that_is_forbidden_or_http_has_the_port() {
+fn bulk_tcp_is_used_unless_disabled_or_the_port_is_taken() {
     let has_pipes = |variable| load("", &[variable]).unwrap().has_pipes();
 
     assert!(has_pipes(("QUORATE_PEER__LISTEN", "0.0.0.0:9012")));
@@ -42,7 +42,7 @@ fn bulk_goes_by_tcp_unless_that_is_forbidden_or_http_has_the_port() {
 }
 
 #[test]
-fn the_documented_file_is_the_default() {
+fn sample_file_matches_the_defaults() {
     assert_eq!(load(DOCUMENTED, &[]).unwrap(), Config::default());
 }
 
@@ -68,11 +68,11 @@ fn every_key_is_documented() {
 
 #[test]
 fn the_required_keys_are_enough() {
-    usable().check().unwrap();
+    valid_config().check().unwrap();
 }
 
 #[test]
-fn the_defaults_alone_name_all_that_is_missing() {
+fn default_config_reports_every_missing_key() {
     let error = Config::default().check().unwrap_err().to_string();
 
     for key in ["node.name", "cluster.secret", "admin.token"] {
@@ -81,7 +81,7 @@ fn the_defaults_alone_name_all_that_is_missing() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_with_its_line_and_the_nearest_name() {
+fn unknown_key_is_rejected_with_its_line_and_a_suggestion() {
     let error = load("[s3]\nregion = \"eu\"\nlistn = \"[::]:9000\"\n", &[]).unwrap_err();
 
     let text = error.to_string();
@@ -92,7 +92,7 @@ fn an_unknown_key_is_refused_with_its_line_and_the_nearest_name() {
 }
 
 #[test]
-fn an_unknown_section_is_refused() {
+fn unknown_section_is_rejected() {
     let text = load("[limit]\nrequests = 3\n", &[]).unwrap_err().to_string();
 
     assert!(text.ends_with(":1: unknown section 'limit'; did you mean 'limits'?"), "{text}");
@@ -106,7 +106,7 @@ fn a_wrong_value_names_its_line() {
 }
 
 #[test]
-fn text_that_is_no_toml_names_its_line() {
+fn invalid_toml_is_reported_with_its_line() {
     let text = load("[node]\nname = n1\n", &[]).unwrap_err().to_string();
 
     assert!(text.contains("quorate.toml:2: "), "{text}");
@@ -117,7 +117,7 @@ fn text_that_is_no_toml_names_its_line() {
 }
 
 #[test]
-fn the_environment_wins_over_the_file() {
+fn environment_overrides_the_file() {
     let environment = [
         ("QUORATE_S3__LISTEN", "127.0.0.1:80"),
         ("QUORATE_STORE__INLINE_MAX", "8KiB"),
@@ -141,7 +141,7 @@ fn the_environment_wins_over_the_file() {
 }
 
 #[test]
-fn variables_are_read_as_files_of_variables_give_them() {
+fn quotes_and_line_endings_from_env_files_are_removed() {
     let environment = [
         ("QUORATE_CLUSTER__SECRET", "\"0123456789abcdef\"\r"),
         ("QUORATE_NODE__NAME", " 'n1' "),
@@ -164,14 +164,14 @@ fn variables_are_read_as_files_of_variables_give_them() {
 }
 
 #[test]
-fn a_variable_with_one_underscore_is_refused_with_the_right_name() {
+fn variable_with_one_underscore_is_rejected_with_a_suggestion() {
     let error = load("", &[("QUORATE_S3_LISTEN", ":9000")]).unwrap_err().to_string();
 
     assert_eq!(error, "unknown variable QUORATE_S3_LISTEN; did you mean QUORATE_S3__LISTEN?");
 }
 
 #[test]
-fn values_are_read_in_the_forms_that_people_know() {
+fn common_value_formats_are_accepted() {
     let text = "[node]\ncapacity = \"2TB\"\n\
         [cluster]\npartitions = \"1024\"\npeers = \"n2:9002, n3:9002\"\n\
         [s3]\nlisten = 9100\ntls_listen = \":9103\"\ndefault_level = \"STRICT\"\n\
@@ -198,10 +198,10 @@ fn values_are_read_in_the_forms_that_people_know() {
 }
 
 #[test]
-fn files_that_windows_saved_are_read() {
+fn windows_encodings_are_accepted() {
     let text = "[s3]\r\nregion = \"eu\"\r\n";
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("quorate.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("quorate.toml");
     let marked = |text: &str| format!("\u{feff}{text}");
     let wide = |text: &str| marked(text).encode_utf16().flat_map(u16::to_le_bytes).collect();
     let saved: [Vec<u8>; 2] = [marked(text).into_bytes(), wide(text)];
@@ -219,7 +219,7 @@ fn files_that_windows_saved_are_read() {
 }
 
 #[test]
-fn a_wrong_variable_names_itself() {
+fn invalid_variable_is_named_in_the_error() {
     let unknown = load("", &[("QUORATE_S3__REGOIN", "eu")]).unwrap_err().to_string();
     let wrong = load("", &[("QUORATE_LIMITS__REQUESTS", "many")]).unwrap_err().to_string();
 
@@ -229,7 +229,7 @@ fn a_wrong_variable_names_itself() {
 
 #[test]
 fn a_secret_is_read_from_its_file() {
-    let (_folder, path) = written("\u{feff}  0123456789abcdef\r\n");
+    let (_directory, path) = write_config("\u{feff}  0123456789abcdef\r\n");
     let text = format!("[cluster]\nsecret_file = \"{}\"\n", path.display());
 
     let config = load(&text, &[]).unwrap();
@@ -238,7 +238,7 @@ fn a_secret_is_read_from_its_file() {
 }
 
 #[test]
-fn a_secret_is_given_once() {
+fn secret_and_secret_file_are_mutually_exclusive() {
     let text = "[admin]\ntoken = \"0123456789abcdef\"\ntoken_file = \"/nowhere\"\n";
 
     assert!(matches!(load(text, &[]), Err(ConfigError::Twice { section: "admin", .. })));
@@ -254,32 +254,34 @@ fn a_missing_file_is_named() {
 }
 
 #[test]
-fn values_that_contradict_each_other_are_refused() {
-    let refused = |change: fn(&mut Config)| {
-        let mut config = usable();
+fn invalid_and_conflicting_values_are_rejected() {
+    let error_after = |change: fn(&mut Config)| {
+        let mut config = valid_config();
         change(&mut config);
         config.check().unwrap_err().to_string()
     };
 
-    assert!(refused(|c| c.cluster.partitions = 300).contains("300 is not a power of two"));
+    assert!(error_after(|c| c.cluster.partitions = 300).contains("300 is not a power of two"));
     assert!(
-        refused(|c| c.admin.listen = c.s3.listen)
+        error_after(|c| c.admin.listen = c.s3.listen)
             .contains("admin.listen: uses the same port as s3.listen")
     );
     assert!(
-        refused(|c| c.kv.listen = c.s3.listen)
+        error_after(|c| c.kv.listen = c.s3.listen)
             .contains("kv.listen: uses the same port as s3.listen")
     );
-    assert!(refused(|c| c.s3.tls_key = Some("k.pem".into())).contains("must be set together"));
-    assert!(refused(|c| c.store.inline_max = ByteCount::mib(2)).contains("store.attached_max"));
-    assert!(refused(|c| c.log.filter = "quorate=loud".into()).contains("log.filter"));
-    assert!(refused(|c| c.log.filter = "loud".into()).contains("would disable all logging"));
-    assert!(refused(|c| c.limits.requests = 0).contains("limits.requests"));
-    assert!(refused(|c| c.node.name = "a b".into()).contains("node.name"));
-    assert!(refused(|c| c.cluster.secret = Some(Secret::new("short"))).contains("is too short"));
-    assert!(refused(|c| c.node.data_dir = "~/data".into()).contains("specify the full path"));
+    assert!(error_after(|c| c.s3.tls_key = Some("k.pem".into())).contains("must be set together"));
+    assert!(error_after(|c| c.store.inline_max = ByteCount::mib(2)).contains("store.attached_max"));
+    assert!(error_after(|c| c.log.filter = "quorate=loud".into()).contains("log.filter"));
+    assert!(error_after(|c| c.log.filter = "loud".into()).contains("would disable all logging"));
+    assert!(error_after(|c| c.limits.requests = 0).contains("limits.requests"));
+    assert!(error_after(|c| c.node.name = "a b".into()).contains("node.name"));
+    assert!(
+        error_after(|c| c.cluster.secret = Some(Secret::new("short"))).contains("is too short")
+    );
+    assert!(error_after(|c| c.node.data_dir = "~/data".into()).contains("specify the full path"));
     let lines = |c: &mut Config| c.admin.token = Some(Secret::new("0123456789\nabcdef"));
-    assert!(refused(lines).contains("line breaks"));
+    assert!(error_after(lines).contains("line breaks"));
     let advertised = |c: &mut Config| c.peer.advertise = "0.0.0.0:9002".parse().ok();
-    assert!(refused(advertised).contains("peer.advertise"));
+    assert!(error_after(advertised).contains("peer.advertise"));
 }

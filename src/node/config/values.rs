@@ -87,9 +87,9 @@ impl FromStr for HostPort {
         // knowing the IP version.
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = bracketed.filter(|inner| inner.parse::<Ipv4Addr>().is_ok()).unwrap_or(host);
-        let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
         match port.parse() {
-            Ok(port) if port != 0 && !host.is_empty() && host.chars().all(legal) => {
+            Ok(port) if port != 0 && !host.is_empty() && host.chars().all(is_allowed) => {
                 Ok(Self { host: host.to_owned(), port })
             }
             _ => Err(fault()),
@@ -261,7 +261,7 @@ pub(super) mod duration {
             let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
             let (unit, next) = after.split_at(end);
             let part =
-                unit_of(unit).and_then(|unit| scale_decimal(number, unit)).ok_or_else(fault)?;
+                unit_millis(unit).and_then(|unit| scale_decimal(number, unit)).ok_or_else(fault)?;
             millis = millis.checked_add(part).ok_or_else(fault)?;
             rest = next.trim_start();
         }
@@ -273,7 +273,7 @@ pub(super) mod duration {
 
     /// Returns the length of `unit` in milliseconds. `M` is rejected because it means a month in
     /// systemd.
-    fn unit_of(unit: &str) -> Option<u64> {
+    fn unit_millis(unit: &str) -> Option<u64> {
         if unit == "M" {
             return None;
         }
@@ -289,7 +289,7 @@ pub(super) mod duration {
     }
 
     /// Formats `duration` with millisecond precision, in a form that [`parse`] accepts.
-    pub(in crate::node::config) fn shown(duration: Duration) -> String {
+    pub(in crate::node::config) fn format_duration(duration: Duration) -> String {
         let mut rest = duration.as_millis();
         let mut text = String::new();
         for (unit, millis) in
@@ -350,7 +350,7 @@ pub(super) mod log_filter {
         }
         // `tracing` treats an unknown level as a target name, so a misspelled level would match
         // nothing.
-        let concerns_us = |directive: &str| {
+        let applies_to_quorate = |directive: &str| {
             let directive = directive.trim();
             directive.parse::<LevelFilter>().is_ok()
                 || directive.starts_with('[')
@@ -358,7 +358,7 @@ pub(super) mod log_filter {
         };
         let reason = "would disable all logging: start with error, warn, info, debug or trace, optionally \
              followed by per-module levels, for example info,quorate::net=debug";
-        (!filter.split(',').any(concerns_us)).then(|| format!("'{filter}' {reason}"))
+        (!filter.split(',').any(applies_to_quorate)).then(|| format!("'{filter}' {reason}"))
     }
 }
 
@@ -369,7 +369,7 @@ mod tests {
     use super::{HostPort, Secret, duration, listener};
 
     #[test]
-    fn durations_are_read_as_people_write_them() {
+    fn common_duration_formats_are_parsed() {
         for (text, seconds) in [
             ("5s", 5),
             ("60", 60),
@@ -392,14 +392,14 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_shown_as_they_are_read() {
+    fn formatted_durations_round_trip() {
         for text in ["0s", "250ms", "1h30m", "14d", "1m1s1ms"] {
-            assert_eq!(duration::shown(duration::parse(text).unwrap()), text);
+            assert_eq!(duration::format_duration(duration::parse(text).unwrap()), text);
         }
     }
 
     #[test]
-    fn a_port_alone_is_served_on_all_addresses() {
+    fn bare_port_listens_on_all_addresses() {
         let all = std::net::SocketAddr::new(listener::all_addresses(), 9000).to_string();
         for (text, address) in [
             ("9000", all.as_str()),
@@ -419,10 +419,10 @@ mod tests {
     #[test]
     fn a_peer_has_a_host_and_a_port() {
         let named: HostPort = "n2.example.org:9002".parse().unwrap();
-        let six: HostPort = "[::1]:9002".parse().unwrap();
+        let ipv6: HostPort = "[::1]:9002".parse().unwrap();
 
         assert_eq!((named.host.as_str(), named.port), ("n2.example.org", 9002));
-        assert_eq!(six.to_string(), "[::1]:9002");
+        assert_eq!(ipv6.to_string(), "[::1]:9002");
         assert!("n2".parse::<HostPort>().is_err());
         assert!("n2:0".parse::<HostPort>().is_err());
         assert!("http://n2:9002".parse::<HostPort>().is_err());
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_does_not_show() {
+    fn secret_is_redacted_in_debug_output() {
         assert_eq!(format!("{:?}", Secret::new("hush")), "Secret(..)");
     }
 }

@@ -19,7 +19,7 @@ use super::sections::Config;
 const PREFIX: &str = "QUORATE_";
 
 /// Quorate's variables that do not correspond to a configuration key, without the prefix.
-const OTHERS: [&str; 12] = [
+const NON_CONFIG_VARIABLES: [&str; 12] = [
     "ADMIN_TOKEN",
     "ADMIN_URL",
     "BUCKETS",
@@ -36,13 +36,13 @@ const OTHERS: [&str; 12] = [
 
 /// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable
 /// counts as unset.
-const LISTS: [&str; 4] = ["disks", "peers", "root_domains", "trusted_proxies"];
+const LIST_KEYS: [&str; 4] = ["disks", "peers", "root_domains", "trusted_proxies"];
 
 /// Maximum edit distance at which an unknown variable counts as a misspelling.
-const TYPING_ERRORS: usize = 2;
+const EDIT_DISTANCE_MAX: usize = 2;
 
 /// Applies one environment variable to `table`.
-pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), ConfigError> {
+pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(), ConfigError> {
     let Some(name) = variable.strip_prefix(PREFIX) else { return Ok(()) };
     let Some((section, key)) = name.split_once("__") else {
         return match meant(name) {
@@ -57,7 +57,7 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     let key = known.map_or_else(|| key.to_ascii_lowercase(), |known| (*known).to_owned());
     known_key(&key, keys, variable.to_owned())?;
     let text = trim_value(text);
-    if text.is_empty() && !LISTS.contains(&key.as_str()) {
+    if text.is_empty() && !LIST_KEYS.contains(&key.as_str()) {
         return Ok(());
     }
     let values = table.entry(section.clone()).or_insert_with(|| Value::Table(Table::new()));
@@ -69,8 +69,8 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     };
     values.insert(key, Value::String(text.to_owned()));
     // Validate the value immediately, so that the error can name the variable.
-    let alone = Table::from_iter([(section, Value::Table(values.clone()))]);
-    match Config::deserialize(Value::Table(alone)) {
+    let section_only = Table::from_iter([(section, Value::Table(values.clone()))]);
+    match Config::deserialize(Value::Table(section_only)) {
         Ok(_) => Ok(()),
         Err(error) => Err(ConfigError::Malformed {
             origin: variable.to_owned(),
@@ -82,7 +82,7 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
 /// Returns the variables that the unknown `name` was probably intended to be. The recognized
 /// mistakes are a single underscore, a missing section and a typo.
 fn meant(name: &str) -> Option<String> {
-    if OTHERS.contains(&name) {
+    if NON_CONFIG_VARIABLES.contains(&name) {
         return None;
     }
     let settings: Vec<(&str, &str)> = sections()
@@ -100,8 +100,9 @@ fn meant(name: &str) -> Option<String> {
     if !without_section.is_empty() {
         return Some(without_section.join(" or "));
     }
-    let others =
-        OTHERS.iter().map(|other| (other.to_ascii_lowercase(), format!("{PREFIX}{other}")));
+    let others = NON_CONFIG_VARIABLES
+        .iter()
+        .map(|other| (other.to_ascii_lowercase(), format!("{PREFIX}{other}")));
     settings
         .iter()
         .map(|setting| {
@@ -109,7 +110,7 @@ fn meant(name: &str) -> Option<String> {
         })
         .chain(others)
         .map(|(candidate, spelt)| (strsim::damerau_levenshtein(&written, &candidate), spelt))
-        .filter(|(errors, _)| *errors <= TYPING_ERRORS)
+        .filter(|(errors, _)| *errors <= EDIT_DISTANCE_MAX)
         .min()
         .map(|(_, spelt)| spelt)
 }
@@ -119,7 +120,7 @@ mod tests {
     use super::meant;
 
     #[test]
-    fn a_variable_that_is_nearly_a_setting_is_recognised() {
+    fn misspelled_variable_is_recognized() {
         for (written, right) in [
             ("S3_LISTEN", "QUORATE_S3__LISTEN"),
             ("CLUSTER_SECRET_FILE", "QUORATE_CLUSTER__SECRET_FILE"),
@@ -135,8 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_the_command_line_and_of_kubernetes_are_left_alone() {
-        for name in super::OTHERS.into_iter().chain([
+    fn cli_and_kubernetes_variables_are_ignored() {
+        for name in super::NON_CONFIG_VARIABLES.into_iter().chain([
             "PORT",
             "SERVICE_HOST",
             "PORT_9000_TCP_ADDR",

@@ -53,7 +53,7 @@ static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// This node's connection to Vault.
-pub(in crate::node) struct VaultKeeper {
+pub(in crate::node) struct VaultClient {
     client: Client,
     endpoint: Endpoint,
     mount: String,
@@ -90,7 +90,7 @@ fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KmsError> 
     field.ok_or_else(|| KmsError::Unavailable(format!("the response has no {name}")))
 }
 
-impl VaultKeeper {
+impl VaultClient {
     /// Creates the configured client, or returns `None` if `vault.url` is not set.
     ///
     /// # Errors
@@ -137,11 +137,11 @@ impl VaultKeeper {
         match self.client.ask(&self.endpoint, call).await {
             Ok(HttpResponse { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
                 .map_err(|_| KmsError::Unavailable("the response is not JSON".to_owned())),
-            Ok(answer) => Err(classify(path, answer.status, &answer.body)),
+            Ok(response) => Err(classify(path, response.status, &response.body)),
             Err(TransportError::Odd(_)) if token.chars().any(char::is_control) => {
                 Err(KmsError::TokenRejected)
             }
-            Err(silence) => Err(KmsError::Unavailable(silence.to_string())),
+            Err(error) => Err(KmsError::Unavailable(error.to_string())),
         }
     }
 
@@ -247,13 +247,13 @@ impl VaultKeeper {
     /// Returns the worker that reloads and renews the token and keeps the health finding current.
     pub(in crate::node) fn watcher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> =
-            |keeper| async move { Some(keeper.upgrade()?.check().await) }.boxed();
+            |client| async move { Some(client.upgrade()?.check().await) }.boxed();
         Worker::new("vault", NextStep::now(), Arc::downgrade(self), step)
     }
 }
 
 #[async_trait]
-impl KeyManagementService for VaultKeeper {
+impl KeyManagementService for VaultClient {
     async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KmsError> {
         let result = self.try_encrypt(name, text).await;
         self.record(Operation::Encrypt(name.clone()), &result);
@@ -274,7 +274,7 @@ mod tests {
     use super::{KmsError, classify};
 
     #[test]
-    fn a_response_from_a_proxy_is_not_a_verdict_on_the_key() {
+    fn proxy_response_is_treated_as_an_outage() {
         for status in [StatusCode::NOT_FOUND, StatusCode::FORBIDDEN, StatusCode::BAD_GATEWAY] {
             assert!(classify("transit/keys/k", status, b"<html>").is_outage(), "{status}");
         }

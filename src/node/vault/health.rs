@@ -37,41 +37,42 @@ const READ_FAULT_LIFETIME: Duration = Duration::from_secs(3_600);
 const FAULT_LIFETIME: Duration = Duration::from_secs(600);
 
 /// A kind of fault, with its health code and its remedy.
-struct Kind {
+struct FaultKind {
     /// The metric label and the name in gossip.
     label: &'static str,
     code: HealthCode,
     remedy: &'static str,
 }
 
-const UNREACHABLE: Kind = Kind {
+const UNREACHABLE: FaultKind = FaultKind {
     label: "unreachable",
     code: HealthCode::VaultUnreachable,
     remedy: "start Vault, or correct vault.url and vault.ca_file",
 };
-const SEALED: Kind = Kind {
+const SEALED: FaultKind = FaultKind {
     label: "sealed",
     code: HealthCode::VaultSealed,
     remedy: "unseal Vault: vault operator unseal",
 };
-const TOKEN_REJECTED: Kind = Kind {
+const TOKEN_REJECTED: FaultKind = FaultKind {
     label: "token_rejected",
     code: HealthCode::VaultTokenRejected,
     remedy: "write a valid token to vault.token_file, which needs no restart; or change vault.token and restart",
 };
-const PERMISSION_DENIED: Kind = Kind {
+const PERMISSION_DENIED: FaultKind = FaultKind {
     label: "permission_denied",
     code: HealthCode::VaultPermissionDenied,
     remedy: "grant the token the policy from docs/guides/vault.md (vault policy write), and check \
              vault.mount",
 };
-const KEY_UNUSABLE: Kind = Kind {
+const KEY_UNUSABLE: FaultKind = FaultKind {
     label: "key_unusable",
     code: HealthCode::VaultKeyUnusable,
     remedy: "check vault.mount; restore the key in Vault, or lower its min_decryption_version and run: quorate \
              encryption rewrap",
 };
-const KINDS: [Kind; 5] = [UNREACHABLE, SEALED, TOKEN_REJECTED, PERMISSION_DENIED, KEY_UNUSABLE];
+const KINDS: [FaultKind; 5] =
+    [UNREACHABLE, SEALED, TOKEN_REJECTED, PERMISSION_DENIED, KEY_UNUSABLE];
 
 static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
@@ -82,7 +83,7 @@ static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     )
 });
 
-const fn kind_of(error: &KmsError) -> Kind {
+const fn kind_of(error: &KmsError) -> FaultKind {
     match error {
         KmsError::Unavailable(_) => UNREACHABLE,
         KmsError::Sealed => SEALED,
@@ -224,7 +225,7 @@ impl State {
 }
 
 fn log(operation: &str, error: &KmsError) {
-    let Kind { code, remedy, .. } = kind_of(error);
+    let FaultKind { code, remedy, .. } = kind_of(error);
     tracing::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
 }
 
@@ -284,7 +285,7 @@ impl VaultHealth {
 /// Returns one finding for each kind of fault that the nodes report, with the message of the most
 /// severe report.
 pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
-    let finding = |kind: Kind| {
+    let finding = |kind: FaultKind| {
         let report_of = |peer: &PeerState| {
             let (level, rest) = peer.facts.get(FACT)?.split_once(' ')?;
             let message = rest.strip_prefix(kind.label)?.trim_start().to_owned();

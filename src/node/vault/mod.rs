@@ -4,5 +4,5 @@ mod client;
 mod health;
 mod token;
 
-pub(super) use client::VaultKeeper;
+pub(super) use client::VaultClient;
 pub(super) use health::findings;

@@ -32,18 +32,18 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl;
 use crate::s3::features::tagging;
 use crate::s3::operation::Operation;
-use crate::s3::ops::locks::{self, HOLD_HEADER, RETENTION_HEADERS};
+use crate::s3::ops::lock_headers::{self, HOLD_HEADER, RETENTION_HEADERS};
 use crate::s3::ops::version;
 use crate::s3::request::headers::LEVEL_HEADER;
 
+use super::attributes::{KnownConditionKeys, ObjectView, RequestAttributes, UploadState};
 use super::caller::Caller;
-use super::circumstances::{Circumstances, Known, NamedUpload, Seen};
-use super::permission::{Action, ActionTarget, GrantingAcl, Need, needed};
+use super::permission::{Action, ActionTarget, GrantingAcl, Requirement, requirement};
 use super::upload_creation::UploadCreation;
 
 /// The state of the object to which an access check applies.
 #[derive(Clone, Copy, Debug)]
-enum Object<'a> {
+enum ObjectState<'a> {
     /// The object has not been read yet. An action is allowed if some object could allow it.
     Unread,
     /// The object does not exist.
@@ -58,7 +58,7 @@ enum Object<'a> {
 
 /// The inputs of an access decision for one caller and one bucket.
 #[derive(Clone)]
-struct Case {
+struct AccessContext {
     bucket: Arc<BucketRecord>,
     caller: Caller,
     key: Option<String>,
@@ -66,40 +66,40 @@ struct Case {
     version: Option<VersionId>,
     /// The ETag that an entry of the request document requires the object to have.
     etag: Option<String>,
-    circumstances: Circumstances,
+    attributes: RequestAttributes,
 }
 
-impl Case {
+impl AccessContext {
     /// Returns a copy of this context for another key and version.
-    fn of_key(&self, key: &str, version: Option<VersionId>) -> Self {
+    fn for_key(&self, key: &str, version: Option<VersionId>) -> Self {
         Self { key: Some(key.to_owned()), version, ..self.clone() }
     }
 
     /// Returns whether the caller acts for the bucket owner, either as the owner or through an
     /// operator grant.
-    fn is_for_owner(&self, action: Action) -> bool {
-        self.caller.owner().is_some_and(|who| self.bucket.lets(who, action.right()))
+    fn acts_for_owner(&self, action: Action) -> bool {
+        self.caller.owner().is_some_and(|owner| self.bucket.lets(owner, action.right()))
     }
 
-    fn allows(&self, action: Action, object: Object<'_>) -> bool {
+    fn allows(&self, action: Action, object: ObjectState<'_>) -> bool {
         let settings = &self.bucket.settings;
-        let for_owner = self.is_for_owner(action);
-        if action.mends_policy() {
+        let for_owner = self.acts_for_owner(action);
+        if action.manages_policy() {
             return for_owner;
         }
         let policy = settings.policy.as_ref();
-        match self.opinion(action, object) {
+        match self.policy_decision(action, object) {
             PolicyDecision::Denied => return false,
             PolicyDecision::Allowed => {
                 let restricted = settings.blocked().restrict_public_buckets
                     && policy.is_some_and(|policy| policy.is_public());
                 // If object ownership was never configured, follow the AWS default, under which the
                 // bucket owner owns every object.
-                let chosen = self.bucket.settings.ownership.is_some();
-                let anothers = chosen
+                let is_ownership_set = self.bucket.settings.ownership.is_some();
+                let has_other_owner = is_ownership_set
                     && action.target() == ActionTarget::OwnObject
-                    && self.may_be_anothers(object);
-                if (for_owner || !restricted) && !anothers {
+                    && self.may_have_other_owner(object);
+                if (for_owner || !restricted) && !has_other_owner {
                     return true;
                 }
             }
@@ -109,26 +109,32 @@ impl Case {
             ActionTarget::Bucket | ActionTarget::Key | ActionTarget::Object => for_owner,
             ActionTarget::OwnObject => self.owns(action, object),
         };
-        owns || self.is_listed(action, object)
+        owns || self.acl_allows(action, object)
             || action.implied_by().is_some_and(|other| self.allows(other, object))
     }
 
-    fn opinion(&self, action: Action, object: Object<'_>) -> PolicyDecision {
+    fn policy_decision(&self, action: Action, object: ObjectState<'_>) -> PolicyDecision {
         let Some(policy) = &self.bucket.settings.policy else { return PolicyDecision::Silent };
         let key = self.key.as_deref();
-        let (seen, stage) = match object {
-            Object::Unread if action.needs_object() => (Seen::Nothing, EvaluationStage::Early),
-            // The keys are in the request document, which has not been read yet.
-            Object::Unread if key.is_none() && action.target() != ActionTarget::Bucket => {
-                (Seen::NoKey, EvaluationStage::Early)
+        let (object_view, stage) = match object {
+            ObjectState::Unread if action.needs_object() => {
+                (ObjectView::Unread, EvaluationStage::Early)
             }
-            Object::Unread => (Seen::Irrelevant, EvaluationStage::Final),
-            Object::Absent => (Seen::Absence(key.unwrap_or_default()), EvaluationStage::Final),
-            Object::Found(settings) => (Seen::Tags(&settings.tags), EvaluationStage::Final),
-            Object::Any => (Seen::Nothing, EvaluationStage::Final),
+            // The keys are in the request document, which has not been read yet.
+            ObjectState::Unread if key.is_none() && action.target() != ActionTarget::Bucket => {
+                (ObjectView::NoKey, EvaluationStage::Early)
+            }
+            ObjectState::Unread => (ObjectView::Irrelevant, EvaluationStage::Final),
+            ObjectState::Absent => {
+                (ObjectView::Missing(key.unwrap_or_default()), EvaluationStage::Final)
+            }
+            ObjectState::Found(settings) => {
+                (ObjectView::Tags(&settings.tags), EvaluationStage::Final)
+            }
+            ObjectState::Any => (ObjectView::Unread, EvaluationStage::Final),
         };
-        let upload = self.circumstances.upload.as_ref().filter(|_| action == Action::PutObject);
-        let stage = if matches!(upload, Some(NamedUpload::Unread)) {
+        let upload = self.attributes.upload.as_ref().filter(|_| action == Action::PutObject);
+        let stage = if matches!(upload, Some(UploadState::Unread)) {
             EvaluationStage::Early
         } else {
             stage
@@ -140,17 +146,17 @@ impl Case {
                 key.map(|key| format!("{name}/{key}"))
             }
         };
-        let facts = Known {
-            circumstances: &self.circumstances,
+        let facts = KnownConditionKeys {
+            attributes: &self.attributes,
             caller: &self.caller,
             bucket_owner: &self.bucket.owner.0,
-            seen,
+            object_view,
             version: self.version,
             etag: self.etag.as_deref(),
             upload,
         };
         policy.opinion(&PolicyRequest {
-            who: self.caller.who(),
+            who: self.caller.principal(),
             action: action.name(),
             resource: resource.as_deref(),
             facts: &facts,
@@ -160,31 +166,31 @@ impl Case {
 
     /// Returns the owner of the object if ACLs are enabled and the object does not belong to the
     /// bucket owner.
-    fn other_owner<'a>(&self, object: Object<'a>) -> Option<&'a OwnerId> {
-        let Object::Found(settings) = object else { return None };
-        let heeded = self.bucket.settings.heeds_acls();
-        settings.owner.as_ref().filter(|owner| heeded && **owner != self.bucket.owner)
+    fn other_owner<'a>(&self, object: ObjectState<'a>) -> Option<&'a OwnerId> {
+        let ObjectState::Found(settings) = object else { return None };
+        let acls_enabled = self.bucket.settings.heeds_acls();
+        settings.owner.as_ref().filter(|owner| acls_enabled && **owner != self.bucket.owner)
     }
 
-    fn may_be_anothers(&self, object: Object<'_>) -> bool {
+    fn may_have_other_owner(&self, object: ObjectState<'_>) -> bool {
         match object {
-            Object::Any => self.bucket.settings.heeds_acls(),
+            ObjectState::Any => self.bucket.settings.heeds_acls(),
             object => self.other_owner(object).is_some(),
         }
     }
 
     /// Returns whether the object belongs to the caller or to the owner for whom the caller acts.
-    fn owns(&self, action: Action, object: Object<'_>) -> bool {
+    fn owns(&self, action: Action, object: ObjectState<'_>) -> bool {
         if let Some(owner) = self.other_owner(object) {
             return self.caller.owner() == Some(owner);
         }
-        let may_be_own = matches!(object, Object::Unread)
+        let may_be_own = matches!(object, ObjectState::Unread)
             && self.bucket.settings.heeds_acls()
             && self.caller.owner().is_some();
-        may_be_own || self.is_for_owner(action)
+        may_be_own || self.acts_for_owner(action)
     }
 
-    fn is_listed(&self, action: Action, object: Object<'_>) -> bool {
+    fn acl_allows(&self, action: Action, object: ObjectState<'_>) -> bool {
         let settings = &self.bucket.settings;
         if !settings.heeds_acls() {
             return false;
@@ -196,45 +202,46 @@ impl Case {
         let caller = self.caller.owner();
         match (action.granting_acl(), object) {
             (GrantingAcl::Neither, _)
-            | (GrantingAcl::OfObject(_), Object::Absent | Object::Any) => false,
+            | (GrantingAcl::OfObject(_), ObjectState::Absent | ObjectState::Any) => false,
             (GrantingAcl::OfBucket(permission), _) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
-            (GrantingAcl::OfObject(_), Object::Unread) => {
+            (GrantingAcl::OfObject(_), ObjectState::Unread) => {
                 caller.is_some() || groups == GroupGrants::Heeded
             }
-            (GrantingAcl::OfObject(permission), Object::Found(settings)) => {
+            (GrantingAcl::OfObject(permission), ObjectState::Found(settings)) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
         }
     }
 
-    fn check(&self, action: Action, object: Object<'_>) -> Result<(), S3Error> {
+    fn check(&self, action: Action, object: ObjectState<'_>) -> Result<(), S3Error> {
         if self.allows(action, object) { Ok(()) } else { Err(Code::AccessDenied.into()) }
     }
 
     /// Rejects a request that no object or key could make permissible.
-    fn check_early(&self, action: Action, extent: Extent) -> Result<(), S3Error> {
+    fn check_early(&self, action: Action, pending: PendingCheck) -> Result<(), S3Error> {
         // An entry of the document may specify a version, which requires a different action.
-        let of_version =
-            extent == Extent::ByKey && self.allows(action.of_version(), Object::Unread);
-        if of_version { Ok(()) } else { self.check(action, Object::Unread) }
+        let of_version = pending == PendingCheck::ByKey
+            && self.allows(action.for_version(), ObjectState::Unread);
+        if of_version { Ok(()) } else { self.check(action, ObjectState::Unread) }
     }
 
     /// Rejects a write that has ACL headers if the policy denies setting an ACL.
-    fn check_new_list(&self) -> Result<(), S3Error> {
-        let mut names = self.circumstances.request.headers.keys();
+    fn check_new_acl(&self) -> Result<(), S3Error> {
+        let mut names = self.attributes.request.headers.keys();
         let denied = names.any(|name| acl::is_header(name.as_str()))
-            && self.opinion(Action::ShareNewObject, Object::Unread) == PolicyDecision::Denied;
+            && self.policy_decision(Action::ShareNewObject, ObjectState::Unread)
+                == PolicyDecision::Denied;
         if denied { Err(Code::AccessDenied.into()) } else { Ok(()) }
     }
 }
 
 /// The further checks that a permit requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Extent {
+enum PendingCheck {
     /// No further check is needed.
-    Decided,
+    Done,
     /// The object must be checked after it has been read.
     ByObject,
     /// Each key in the request document must be checked.
@@ -246,15 +253,15 @@ enum Extent {
 /// Permission for a caller to perform one action in a bucket, possibly subject to further checks.
 #[derive(Clone)]
 pub(crate) struct Permit {
-    case: Arc<Case>,
+    context: Arc<AccessContext>,
     action: Action,
-    extent: Extent,
+    pending: PendingCheck,
 }
 
 impl Permit {
     /// Returns the requested object version, or `None` for the current version.
     pub(crate) fn version(&self) -> Option<VersionId> {
-        self.case.version
+        self.context.version
     }
 
     /// Returns the bucket if no further check is needed.
@@ -262,54 +269,61 @@ impl Permit {
     /// # Errors
     /// Returns `AccessDenied` if a check of the object, key or upload is still required.
     fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
-        match self.extent {
-            Extent::Decided => Ok(&self.case.bucket),
-            Extent::ByObject | Extent::ByKey | Extent::ByUpload => Err(Code::AccessDenied.into()),
+        match self.pending {
+            PendingCheck::Done => Ok(&self.context.bucket),
+            PendingCheck::ByObject | PendingCheck::ByKey | PendingCheck::ByUpload => {
+                Err(Code::AccessDenied.into())
+            }
         }
     }
 
     /// Returns the bucket for looking up the object. The result must pass [`Permit::judge`] before
     /// any information about it is returned to the caller.
-    pub(crate) fn bucket_to_search(&self) -> &Arc<BucketRecord> {
-        &self.case.bucket
+    pub(crate) fn bucket_for_lookup(&self) -> &Arc<BucketRecord> {
+        &self.context.bucket
     }
 
     /// Returns whether the caller may learn the ETag, size and date of any object, in which case no
     /// lookup is needed. The bucket owner sees these values in listings, regardless of who owns the
     /// object.
-    pub(crate) fn may_know_any(&self) -> bool {
-        self.case.allows(self.action, Object::Any)
+    pub(crate) fn allows_any_object(&self) -> bool {
+        self.context.allows(self.action, ObjectState::Any)
     }
 
     /// Checks the permit's action against the settings of the object that was read.
     ///
     /// # Errors
     /// Returns `AccessDenied` if the action is not allowed.
-    pub(crate) fn judge(&self, found: &ObjectSettings) -> Result<(), S3Error> {
-        self.also(self.action, found)
+    pub(crate) fn check_object(&self, found: &ObjectSettings) -> Result<(), S3Error> {
+        self.check_action(self.action, found)
     }
 
     /// Checks an additional action against the same object.
     ///
     /// # Errors
     /// Returns `AccessDenied` if the action is not allowed.
-    pub(crate) fn also(&self, action: Action, found: &ObjectSettings) -> Result<(), S3Error> {
-        let action = if self.case.version.is_some() { action.of_version() } else { action };
-        self.case.check(action, Object::Found(found))
+    pub(crate) fn check_action(
+        &self,
+        action: Action,
+        found: &ObjectSettings,
+    ) -> Result<(), S3Error> {
+        let action = if self.context.version.is_some() { action.for_version() } else { action };
+        self.context.check(action, ObjectState::Found(found))
     }
 
     /// Returns the effective owner of the object.
     pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> &'a OwnerId {
-        let bucket = &self.case.bucket;
+        let bucket = &self.context.bucket;
         let own = found.owner.as_ref().filter(|_| bucket.settings.heeds_acls());
         own.unwrap_or(&bucket.owner)
     }
 
     /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
     /// `AccessDenied` otherwise.
-    pub(crate) fn absent(&self) -> S3Error {
-        let denied = self.case.opinion(self.action, Object::Absent) == PolicyDecision::Denied;
-        match !denied && self.case.allows(Action::ListBucket, Object::Absent) {
+    pub(crate) fn missing_object_error(&self) -> S3Error {
+        let denied = self.context.policy_decision(self.action, ObjectState::Absent)
+            == PolicyDecision::Denied;
+        match !denied && self.context.allows(Action::ListBucket, ObjectState::Absent) {
             true => Code::NoSuchKey.into(),
             false => Code::AccessDenied.into(),
         }
@@ -319,15 +333,15 @@ impl Permit {
     ///
     /// # Errors
     /// Returns `AccessDenied` if tagging is not allowed.
-    pub(crate) fn may_tag_new(&self, tags: &Tags) -> Result<(), S3Error> {
-        self.with_tags(tags.clone()).case.check(Action::TagNewObject, Object::Unread)
+    pub(crate) fn check_new_tags(&self, tags: &Tags) -> Result<(), S3Error> {
+        self.with_tags(tags.clone()).context.check(Action::TagNewObject, ObjectState::Unread)
     }
 
     /// Returns a copy of this permit that includes the tags from the request document.
     pub(crate) fn with_tags(&self, tags: Tags) -> Self {
-        let mut case = (*self.case).clone();
-        case.circumstances.tags = Some(tags);
-        Self { case: Arc::new(case), ..self.clone() }
+        let mut context = (*self.context).clone();
+        context.attributes.tags = Some(tags);
+        Self { context: Arc::new(context), ..self.clone() }
     }
 }
 
@@ -356,11 +370,12 @@ impl Access {
     /// # Errors
     /// Returns `AccessDenied` if the action is not allowed.
     pub(crate) fn with_upload(&self, creation: UploadCreation) -> Result<Self, S3Error> {
-        let Permit { case, action, .. } = self.target()?;
-        let mut case = Case::clone(case);
-        case.circumstances.upload = Some(NamedUpload::Found(Arc::new(creation)));
-        case.check(*action, Object::Unread)?;
-        let target = Permit { case: Arc::new(case), action: *action, extent: Extent::Decided };
+        let Permit { context, action, .. } = self.target()?;
+        let mut context = AccessContext::clone(context);
+        context.attributes.upload = Some(UploadState::Found(Arc::new(creation)));
+        context.check(*action, ObjectState::Unread)?;
+        let target =
+            Permit { context: Arc::new(context), action: *action, pending: PendingCheck::Done };
         Ok(Self { target: Some(target), ..self.clone() })
     }
 
@@ -368,7 +383,7 @@ impl Access {
     /// them.
     pub(crate) fn with_lock(mut self, lock: ObjectLock) -> Self {
         if let Some(permit) = &mut self.target {
-            Arc::make_mut(&mut permit.case).circumstances.lock = Some(lock);
+            Arc::make_mut(&mut permit.context).attributes.lock = Some(lock);
         }
         self
     }
@@ -385,10 +400,10 @@ impl Access {
         etag: Option<&str>,
     ) -> Result<&Arc<BucketRecord>, S3Error> {
         let permit = self.target()?;
-        let action = if version.is_some() { permit.action.of_version() } else { permit.action };
+        let action = if version.is_some() { permit.action.for_version() } else { permit.action };
         let etag = etag.map(str::to_owned);
-        let case = Case { etag, ..permit.case.of_key(key, version) };
-        case.check(action, Object::Unread).map(|()| &permit.case.bucket)
+        let context = AccessContext { etag, ..permit.context.for_key(key, version) };
+        context.check(action, ObjectState::Unread).map(|()| &permit.context.bucket)
     }
 
     /// Returns a permit to read a key or version, for a request that was authorized for a different
@@ -396,19 +411,23 @@ impl Access {
     ///
     /// # Errors
     /// Returns `AccessDenied` if no object could allow the read.
-    pub(crate) fn to_read(&self, key: &str, version: Option<VersionId>) -> Result<Permit, S3Error> {
-        let case = Arc::new(self.target()?.case.of_key(key, version));
-        let (read, extent) = (Action::GetObject, Extent::ByObject);
-        let action = if version.is_some() { read.of_version() } else { read };
-        case.check(action, Object::Unread)?;
-        Ok(Permit { case, action, extent })
+    pub(crate) fn read_permit(
+        &self,
+        key: &str,
+        version: Option<VersionId>,
+    ) -> Result<Permit, S3Error> {
+        let context = Arc::new(self.target()?.context.for_key(key, version));
+        let (read, pending) = (Action::GetObject, PendingCheck::ByObject);
+        let action = if version.is_some() { read.for_version() } else { read };
+        context.check(action, ObjectState::Unread)?;
+        Ok(Permit { context, action, pending })
     }
 
     /// Returns whether the caller may bypass governance-mode retention.
     pub(crate) fn may_bypass(&self, key: &str, version: Option<VersionId>) -> bool {
         self.target.as_ref().is_some_and(|permit| {
-            let case = permit.case.of_key(key, version);
-            case.allows(Action::BypassGovernanceRetention, Object::Unread)
+            let context = permit.context.for_key(key, version);
+            context.allows(Action::BypassGovernanceRetention, ObjectState::Unread)
         })
     }
 
@@ -430,13 +449,13 @@ impl Access {
 
     /// Returns the consistency level at which the request is served.
     pub(crate) fn level(&self) -> Option<Level> {
-        self.target.as_ref().map(|permit| permit.case.bucket.level)
+        self.target.as_ref().map(|permit| permit.context.bucket.level)
     }
 
     /// Returns whether a copy has the same bucket and key as its source.
-    pub(crate) fn is_onto_itself(&self) -> bool {
-        let place = |permit: &Permit| (permit.case.bucket.id, permit.case.key.clone());
-        self.source.as_ref().map(place) == self.target.as_ref().map(place)
+    pub(crate) fn is_self_copy(&self) -> bool {
+        let location = |permit: &Permit| (permit.context.bucket.id, permit.context.key.clone());
+        self.source.as_ref().map(location) == self.target.as_ref().map(location)
     }
 }
 
@@ -451,68 +470,75 @@ pub(crate) fn authorize(
     directory: &Registry,
     caller: &Caller,
     operation: &Operation,
-    mut circumstances: Circumstances,
+    mut attributes: RequestAttributes,
 ) -> Result<Access, S3Error> {
-    let request = Arc::clone(&circumstances.request);
-    circumstances.tags = match operation {
+    let request = Arc::clone(&attributes.request);
+    attributes.tags = match operation {
         Operation::PutObjectTagging(_) => None,
-        _ if operation.sets_tags() => Some(tagging::of_header(&request.headers)?),
+        _ if operation.sets_tags() => Some(tagging::from_header(&request.headers)?),
         _ => Some(Tags::default()),
     };
-    circumstances.lock = match operation {
+    attributes.lock = match operation {
         Operation::PutObjectRetention(_) | Operation::PutObjectLegalHold(_) => None,
-        _ if operation.writes_object() => Some(locks::asked(&request)?),
+        _ if operation.writes_object() => Some(lock_headers::from_headers(&request)?),
         _ => Some(ObjectLock::default()),
     };
-    circumstances.upload = operation.names_upload().then_some(NamedUpload::Unread);
-    let (action, extent) = match needed(operation) {
-        Need::Nothing => return Ok(Access::default()),
-        Need::Signature if caller.owner().is_some() => return Ok(Access::default()),
-        Need::Signature => return Err(Code::AccessDenied.into()),
-        Need::Permission(action) if action.needs_object() => (action, Extent::ByObject),
-        Need::Permission(action) if operation.names_upload() => (action, Extent::ByUpload),
-        Need::Permission(action) => (action, Extent::Decided),
-        Need::PermissionOnKeys(action) => (action, Extent::ByKey),
+    attributes.upload = operation.targets_upload().then_some(UploadState::Unread);
+    let (action, pending) = match requirement(operation) {
+        Requirement::Nothing => return Ok(Access::default()),
+        Requirement::Signature if caller.owner().is_some() => return Ok(Access::default()),
+        Requirement::Signature => return Err(Code::AccessDenied.into()),
+        Requirement::Permission(action) if action.needs_object() => {
+            (action, PendingCheck::ByObject)
+        }
+        Requirement::Permission(action) if operation.targets_upload() => {
+            (action, PendingCheck::ByUpload)
+        }
+        Requirement::Permission(action) => (action, PendingCheck::Done),
+        Requirement::PermissionOnKeys(action) => (action, PendingCheck::ByKey),
     };
-    let version = match extent {
+    let version = match pending {
         // Each entry of the document specifies its own version.
-        Extent::ByKey => None,
-        Extent::Decided | Extent::ByObject | Extent::ByUpload => version::asked(&request)?,
+        PendingCheck::ByKey => None,
+        PendingCheck::Done | PendingCheck::ByObject | PendingCheck::ByUpload => {
+            version::requested(&request)?
+        }
     };
-    let action = if version.is_some() { action.of_version() } else { action };
-    let asked = operation.asked_level(&request)?;
+    let action = if version.is_some() { action.for_version() } else { action };
+    let requested = operation.requested_level(&request)?;
     let find = |name: &str, expected: &str| {
         let bucket = expected_bucket(directory, name, request.header(expected))?;
-        at_level(bucket, asked)
+        at_level(bucket, requested)
     };
     let mut access = Access::default();
     let bucket = find(request.bucket()?, "x-amz-expected-bucket-owner")?;
     let key = request.key.clone();
-    let case = Case { bucket, caller: caller.clone(), key, version, etag: None, circumstances };
-    case.check_early(action, extent)?;
+    let context =
+        AccessContext { bucket, caller: caller.clone(), key, version, etag: None, attributes };
+    context.check_early(action, pending)?;
     if operation.writes_object() {
-        access.new_object = new_object(directory, &case)?;
+        access.new_object = new_object(directory, &context)?;
     }
     if let Some(source) = operation.copy_source() {
         let bucket = find(&source.bucket, "x-amz-source-expected-bucket-owner")?;
         let key = Some(source.key.as_str().to_owned());
         let version = source.version;
-        let case = Case { bucket, key, version, ..case.clone() };
-        let (read, extent) = (Action::GetObject, Extent::ByObject);
-        let action = if version.is_some() { read.of_version() } else { read };
-        case.check(action, Object::Unread)?;
-        access.source = Some(Permit { case: Arc::new(case), action, extent });
+        let context = AccessContext { bucket, key, version, ..context.clone() };
+        let (read, pending) = (Action::GetObject, PendingCheck::ByObject);
+        let action = if version.is_some() { read.for_version() } else { read };
+        context.check(action, ObjectState::Unread)?;
+        access.source = Some(Permit { context: Arc::new(context), action, pending });
     }
-    access.target = Some(Permit { case: Arc::new(case), action, extent });
+    access.target = Some(Permit { context: Arc::new(context), action, pending });
     Ok(access)
 }
 
 /// Authorizes and returns the owner, ACL and tags of the object that the request writes.
-fn new_object(directory: &Registry, case: &Case) -> Result<ObjectSettings, S3Error> {
-    let headers = &case.circumstances.request.headers;
-    let tags = case.circumstances.tags.clone().unwrap_or_default();
+fn new_object(directory: &Registry, context: &AccessContext) -> Result<ObjectSettings, S3Error> {
+    let headers = &context.attributes.request.headers;
+    let tags = context.attributes.tags.clone().unwrap_or_default();
     if !tags.is_empty() {
-        case.check(Action::TagNewObject, Object::Unread)?;
+        context.check(Action::TagNewObject, ObjectState::Unread)?;
     }
     // Write permission alone must not allow locking, because a lock can make an object permanently
     // undeletable.
@@ -520,26 +546,33 @@ fn new_object(directory: &Registry, case: &Case) -> Result<ObjectSettings, S3Err
         [(Action::RetainNewObject, &RETENTION_HEADERS[..]), (Action::HoldNewObject, &[HOLD_HEADER])]
     {
         if names.iter().any(|name| headers.contains_key(*name)) {
-            case.check(action, Object::Unread)?;
+            context.check(action, ObjectState::Unread)?;
         }
     }
-    case.check_new_list()?;
-    let bucket = &case.bucket;
+    context.check_new_acl()?;
+    let bucket = &context.bucket;
     // A caller that writes through an operator grant writes on behalf of the bucket owner.
-    let for_owner = case.is_for_owner(Action::PutObject);
-    let writer = if for_owner { bucket.owner.clone() } else { case.caller.writer() };
-    let (owner, acl) =
-        acl::of_new_object(&acl::Wish::of_headers(headers)?, bucket, writer, directory)?;
+    let for_owner = context.acts_for_owner(Action::PutObject);
+    let writer = if for_owner { bucket.owner.clone() } else { context.caller.writer() };
+    let (owner, acl) = acl::new_object_owner_and_acl(
+        &acl::RequestedAcl::from_headers(headers)?,
+        bucket,
+        writer,
+        directory,
+    )?;
     Ok(ObjectSettings { owner, acl, tags, written: None })
 }
 
 /// Returns the bucket record with the consistency level that the request specifies, if any.
-fn at_level(bucket: Arc<BucketRecord>, asked: Option<Level>) -> Result<Arc<BucketRecord>, S3Error> {
-    let Some(level) = asked else { return Ok(bucket) };
+fn at_level(
+    bucket: Arc<BucketRecord>,
+    requested: Option<Level>,
+) -> Result<Arc<BucketRecord>, S3Error> {
+    let Some(level) = requested else { return Ok(bucket) };
     bucket
-        .at_level(asked)
+        .at_level(requested)
         .map(Arc::new)
-        .map_err(|refused| S3Error::argument(LEVEL_HEADER, &level.to_string(), refused.to_string()))
+        .map_err(|error| S3Error::argument(LEVEL_HEADER, &level.to_string(), error.to_string()))
 }
 
 fn expected_bucket(

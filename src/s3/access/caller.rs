@@ -32,7 +32,7 @@ impl Caller {
     }
 
     /// Returns the caller as a policy principal, or `None` for an anonymous caller.
-    pub(crate) fn who(&self) -> Option<CallerIdentity<'_>> {
+    pub(crate) fn principal(&self) -> Option<CallerIdentity<'_>> {
         match self {
             Self::Signed(credential) => Some(CallerIdentity {
                 owner: &credential.owner.0,

@@ -2,12 +2,12 @@
 //!
 //! [`authorize`] makes every decision. Its inputs are the [`caller`], the [`permission`] that the
 //! operation requires, and the request attributes that policy conditions can test
-//! ([`circumstances`], [`upload_creation`]). Operations reach stored objects through [`objects`],
+//! ([`attributes`], [`upload_creation`]). Operations reach stored objects through [`objects`],
 //! which applies the checks that depend on the object.
 
+pub(super) mod attributes;
 pub(super) mod authorize;
 pub(super) mod caller;
-pub(super) mod circumstances;
 pub(super) mod objects;
 pub(super) mod permission;
 pub(super) mod upload_creation;

@@ -28,16 +28,16 @@ impl Access {
         condition: &WriteCondition,
         version: Option<VersionId>,
     ) -> Result<(), S3Error> {
-        if !conditions::tells(condition) {
+        if !conditions::reveals_object(condition) {
             return Ok(());
         }
-        let permit = self.to_read(key.as_str(), version)?;
-        if permit.may_know_any() {
+        let permit = self.read_permit(key.as_str(), version)?;
+        if permit.allows_any_object() {
             return Ok(());
         }
-        let found = catalog.head_object(permit.bucket_to_search(), key, permit.version()).await;
+        let found = catalog.head_object(permit.bucket_for_lookup(), key, permit.version()).await;
         match found.map_err(S3Error::from) {
-            Ok((head, _)) => permit.judge(&head.settings),
+            Ok((record, _)) => permit.check_object(&record.settings),
             // A missing object needs no protection. The operation reports it itself, as it does for
             // a retried request.
             Err(error) if matches!(error.status().as_u16(), 404 | 405) => Ok(()),
@@ -51,15 +51,15 @@ impl Permit {
     ///
     /// # Errors
     /// Returns `AccessDenied`, `NoSuchKey` or a catalog error.
-    pub(crate) async fn head(
+    pub(crate) async fn read_record(
         &self,
         catalog: &Catalog,
         key: &Key,
     ) -> Result<(ObjectRecord, ServiceLevel), S3Error> {
-        let found = catalog.head_object(self.bucket_to_search(), key, self.version()).await;
-        let (head, served) = found.map_err(|error| self.or_absent(error))?;
-        self.judge(&head.settings)?;
-        Ok((head, served))
+        let found = catalog.head_object(self.bucket_for_lookup(), key, self.version()).await;
+        let (record, served) = found.map_err(|error| self.map_lookup_error(error))?;
+        self.check_object(&record.settings)?;
+        Ok((record, served))
     }
 
     /// Opens an object for reading and checks the permit against its record.
@@ -67,9 +67,9 @@ impl Permit {
     /// # Errors
     /// Returns the same errors as [`Permit::head`].
     pub(crate) async fn open(&self, catalog: &Catalog, key: &Key) -> Result<ObjectReader, S3Error> {
-        let found = catalog.get_object(self.bucket_to_search(), key, self.version()).await;
-        let reader = found.map_err(|error| self.or_absent(error))?;
-        self.judge(&reader.head.settings)?;
+        let found = catalog.get_object(self.bucket_for_lookup(), key, self.version()).await;
+        let reader = found.map_err(|error| self.map_lookup_error(error))?;
+        self.check_object(&reader.head.settings)?;
         Ok(reader)
     }
 
@@ -78,15 +78,15 @@ impl Permit {
     ///
     /// # Errors
     /// Returns the same errors as [`Permit::head`], or the error from `change`.
-    pub(crate) async fn change(
+    pub(crate) async fn change_settings(
         &self,
         catalog: &Catalog,
         key: &Key,
         change: impl Fn(&ObjectSettings) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
     ) -> Result<PutReceipt, S3Error> {
-        let (bucket, change) = (self.bucket_to_search(), self.judged(change));
+        let (bucket, change) = (self.bucket_for_lookup(), self.with_access_check(change));
         let changed = catalog.change_object_settings(bucket, key, self.version(), change).await;
-        changed.map_err(|error| self.or_absent(error))
+        changed.map_err(|error| self.map_lookup_error(error))
     }
 
     /// Replaces the headers of an object and applies `change` to its settings. The caller must be
@@ -103,24 +103,25 @@ impl Permit {
         headers: Vec<(String, String)>,
         change: impl Fn(&ObjectSettings) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
     ) -> Result<Option<PutReceipt>, S3Error> {
-        let change = self.judged(change);
-        let replaced = catalog.replace_headers(self.bucket_to_search(), key, headers, change).await;
+        let change = self.with_access_check(change);
+        let replaced =
+            catalog.replace_headers(self.bucket_for_lookup(), key, headers, change).await;
         match replaced {
             Ok(receipt) => Ok(Some(receipt)),
             Err(CatalogError::BucketChanging) => Ok(None),
-            Err(error) => Err(self.or_absent(error)),
+            Err(error) => Err(self.map_lookup_error(error)),
         }
     }
 
     /// Wraps `change` so that it first checks the permit against the current settings.
-    fn judged(
+    fn with_access_check(
         &self,
         change: impl Fn(&ObjectSettings) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
     ) -> ObjectSettingsChange {
         let permit = self.clone();
         Arc::new(move |settings| {
-            let changed = permit.judge(settings).and_then(|()| change(settings));
-            changed.map_err(|refusal| CatalogError::Body(refusal.rejected()))
+            let changed = permit.check_object(settings).and_then(|()| change(settings));
+            changed.map_err(|error| CatalogError::Body(error.into_body_error()))
         })
     }
 
@@ -128,7 +129,7 @@ impl Permit {
     ///
     /// # Errors
     /// Returns the same errors as [`Permit::change`].
-    pub(crate) async fn tag(
+    pub(crate) async fn set_tags(
         &self,
         catalog: &Catalog,
         key: &Key,
@@ -136,7 +137,7 @@ impl Permit {
     ) -> Result<PutReceipt, S3Error> {
         let change =
             move |old: &ObjectSettings| Ok(ObjectSettings { tags: tags.clone(), ..old.clone() });
-        self.change(catalog, key, change).await
+        self.change_settings(catalog, key, change).await
     }
 
     /// Applies `change` to the retention and legal hold of an object.
@@ -151,21 +152,21 @@ impl Permit {
     ) -> Result<PutReceipt, S3Error> {
         let permit = self.clone();
         let change = Arc::new(move |settings: &ObjectSettings, lock| {
-            let refused = |refusal: S3Error| CatalogError::Body(refusal.rejected());
-            permit.judge(settings).map_err(refused).and_then(|()| change(lock))
+            let wrap_error = |error: S3Error| CatalogError::Body(error.into_body_error());
+            permit.check_object(settings).map_err(wrap_error).and_then(|()| change(lock))
         });
         let changed =
-            catalog.change_lock(self.bucket_to_search(), key, self.version(), change).await;
-        changed.map_err(|error| self.or_absent(error))
+            catalog.change_lock(self.bucket_for_lookup(), key, self.version(), change).await;
+        changed.map_err(|error| self.map_lookup_error(error))
     }
 
-    fn or_absent(&self, error: CatalogError) -> S3Error {
+    fn map_lookup_error(&self, error: CatalogError) -> S3Error {
         match error {
-            CatalogError::NoSuchKey => self.absent(),
+            CatalogError::NoSuchKey => self.missing_object_error(),
             // A caller that may not list the bucket must not learn about versions or delete markers
             // either.
             CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. } => {
-                let absent = self.absent();
+                let absent = self.missing_object_error();
                 if absent.code == Code::NoSuchKey { error.into() } else { absent }
             }
             error => error.into(),

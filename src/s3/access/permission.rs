@@ -159,12 +159,12 @@ impl Action {
     /// Returns whether the action manages the bucket policy. The owner may always do so, because a
     /// policy could otherwise lock the owner out permanently. Other callers never may, because they
     /// could grant themselves every permission.
-    pub(crate) fn mends_policy(self) -> bool {
+    pub(crate) fn manages_policy(self) -> bool {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)
     }
 
     /// Returns the equivalent action for a request that specifies a version.
-    pub(crate) const fn of_version(self) -> Self {
+    pub(crate) const fn for_version(self) -> Self {
         match self {
             Self::DeleteObject => Self::DeleteObjectVersion,
             Self::DeleteObjectTagging => Self::DeleteObjectVersionTagging,
@@ -188,7 +188,7 @@ impl Action {
 
 /// The authorization that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum Requirement {
     /// No authorization. The operation concerns only the caller's own account.
     Nothing,
     /// Any valid signature. The operation concerns only the caller's own account.
@@ -201,11 +201,11 @@ pub(crate) enum Need {
 
 /// Returns the authorization that `operation` requires. The match is exhaustive, so a new operation
 /// does not compile until it is listed here.
-pub(crate) fn needed(operation: &Operation) -> Need {
-    Need::Permission(match operation {
-        Operation::ListBuckets(_) => return Need::Nothing,
-        Operation::CreateBucket(_) => return Need::Signature,
-        Operation::DeleteObjects(_) => return Need::PermissionOnKeys(Action::DeleteObject),
+pub(crate) fn requirement(operation: &Operation) -> Requirement {
+    Requirement::Permission(match operation {
+        Operation::ListBuckets(_) => return Requirement::Nothing,
+        Operation::CreateBucket(_) => return Requirement::Signature,
+        Operation::DeleteObjects(_) => return Requirement::PermissionOnKeys(Action::DeleteObject),
         Operation::HeadBucket(_) | Operation::ListObjects(_) | Operation::ListObjectsV2(_) => {
             Action::ListBucket
         }
@@ -275,7 +275,7 @@ mod tests {
     use crate::registry::settings::policy::Policy;
 
     #[test]
-    fn a_policy_can_speak_of_every_action() {
+    fn every_action_is_valid_in_a_policy() {
         for action in Action::ALL {
             let text = format!(
                 r#"{{"Statement": {{"Effect": "Deny", "Principal": "*", "Action": "{}",

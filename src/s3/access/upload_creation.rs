@@ -53,7 +53,7 @@ pub(crate) struct UploadCreation {
 }
 
 impl UploadCreation {
-    fn of(UploadSummary { object, initiated, .. }: &UploadSummary) -> Self {
+    fn from_summary(UploadSummary { object, initiated, .. }: &UploadSummary) -> Self {
         Self {
             headers: object.policy_headers.clone().unwrap_or_else(|| inferred_headers(object)),
             tags: object.settings.tags.clone(),
@@ -88,9 +88,9 @@ impl Call {
         key: &Key,
         upload: UploadId,
     ) -> Result<(Self, UploadSummary), S3Error> {
-        let bucket = self.access.target()?.bucket_to_search();
+        let bucket = self.access.target()?.bucket_for_lookup();
         let found = self.catalog().uploads().get_as_created(bucket, key, upload).await?;
-        let access = self.access.with_upload(UploadCreation::of(&found))?;
+        let access = self.access.with_upload(UploadCreation::from_summary(&found))?;
         Ok((Self { access, ..self }, found))
     }
 }

@@ -14,9 +14,9 @@ const TRAILERS_MAX: usize = 16;
 
 enum State {
     /// Reading a chunk header.
-    Head,
+    Header,
     /// Reading chunk data.
-    Data { left: u64 },
+    Data { remaining: u64 },
     /// Expecting the line break after the chunk data.
     DataEnd,
     /// Reading trailer lines.
@@ -31,7 +31,7 @@ pub(super) enum Step {
     /// Decoded body data.
     Data(Bytes),
     /// More input is needed.
-    Hungry,
+    NeedInput,
     /// The body is complete.
     Done,
 }
@@ -40,32 +40,32 @@ pub(super) enum Step {
 pub(super) struct Decoder {
     state: State,
     line: Vec<u8>,
-    signer: Option<Box<ChunkVerifier>>,
+    verifier: Option<Box<ChunkVerifier>>,
     signature: String,
     sha256: digest::Context,
     with_trailers: bool,
     trailers: Vec<(String, String)>,
     /// Whether an empty line followed the trailers. minio-go sends one before the trailer
     /// signature.
-    parted: bool,
+    saw_empty_line: bool,
     /// Bytes that may still follow the end of the body. minio-go ends unsigned trailers with two
     /// empty lines.
-    rest: &'static [u8],
+    optional_suffix: &'static [u8],
 }
 
 impl Decoder {
-    /// Creates a decoder. It verifies chunk signatures if `signer` is given.
-    pub(super) fn new(signer: Option<Box<ChunkVerifier>>, trailers: Trailing) -> Self {
+    /// Creates a decoder. It verifies chunk signatures if `verifier` is given.
+    pub(super) fn new(verifier: Option<Box<ChunkVerifier>>, trailers: TrailerPolicy) -> Self {
         Self {
-            state: State::Head,
+            state: State::Header,
             line: Vec::new(),
-            signer,
+            verifier,
             signature: String::new(),
             sha256: digest::Context::new(&digest::SHA256),
-            with_trailers: trailers == Trailing::Expected,
+            with_trailers: trailers == TrailerPolicy::Expected,
             trailers: Vec::new(),
-            parted: false,
-            rest: if trailers == Trailing::Expected { b"\r\n" } else { b"" },
+            saw_empty_line: false,
+            optional_suffix: if trailers == TrailerPolicy::Expected { b"\r\n" } else { b"" },
         }
     }
 
@@ -78,32 +78,33 @@ impl Decoder {
         loop {
             match self.state {
                 State::Done => {
-                    self.pass_rest(input);
+                    self.skip_optional_suffix(input);
                     return Ok(Step::Done);
                 }
-                State::Data { left } => {
+                State::Data { remaining } => {
                     if input.is_empty() {
-                        return Ok(Step::Hungry);
+                        return Ok(Step::NeedInput);
                     }
-                    return Ok(Step::Data(self.take_data(left, input)));
+                    return Ok(Step::Data(self.take_data(remaining, input)));
                 }
-                State::Head | State::DataEnd | State::Trailers => {
+                State::Header | State::DataEnd | State::Trailers => {
                     if !self.fill_line(input)? {
-                        return Ok(Step::Hungry);
+                        return Ok(Step::NeedInput);
                     }
                     let line = std::mem::take(&mut self.line);
-                    self.take_line(&line)?;
+                    self.parse_line(&line)?;
                 }
             }
         }
     }
 
-    fn pass_rest(&mut self, input: &mut Bytes) {
-        while let (Some(byte), Some((next, rest))) = (input.first(), self.rest.split_first())
+    fn skip_optional_suffix(&mut self, input: &mut Bytes) {
+        while let (Some(byte), Some((next, optional_suffix))) =
+            (input.first(), self.optional_suffix.split_first())
             && byte == next
         {
             input.advance(1);
-            self.rest = rest;
+            self.optional_suffix = optional_suffix;
         }
     }
 
@@ -113,7 +114,7 @@ impl Decoder {
     /// Returns `SignatureDoesNotMatch` if only the trailer signature is missing, and
     /// `IncompleteBody` if anything else is missing.
     pub(super) fn end(&mut self) -> Result<(), S3Error> {
-        if self.parted && matches!(self.state, State::Trailers) && self.line.is_empty() {
+        if self.saw_empty_line && matches!(self.state, State::Trailers) && self.line.is_empty() {
             return Err(unsigned_trailers());
         }
         // Some clients omit the empty line after the last chunk. That is harmless if no trailers
@@ -134,14 +135,14 @@ impl Decoder {
         &self.trailers
     }
 
-    fn take_data(&mut self, left: u64, input: &mut Bytes) -> Bytes {
-        let take = usize::try_from(left).unwrap_or(usize::MAX).min(input.len());
+    fn take_data(&mut self, remaining: u64, input: &mut Bytes) -> Bytes {
+        let take = usize::try_from(remaining).unwrap_or(usize::MAX).min(input.len());
         let data = input.split_to(take);
-        if self.signer.is_some() {
+        if self.verifier.is_some() {
             self.sha256.update(&data);
         }
-        let left = left - take as u64;
-        self.state = if left == 0 { State::DataEnd } else { State::Data { left } };
+        let remaining = remaining - take as u64;
+        self.state = if remaining == 0 { State::DataEnd } else { State::Data { remaining } };
         data
     }
 
@@ -161,15 +162,15 @@ impl Decoder {
         Ok(end.is_some())
     }
 
-    fn take_line(&mut self, line: &[u8]) -> Result<(), S3Error> {
+    fn parse_line(&mut self, line: &[u8]) -> Result<(), S3Error> {
         match self.state {
-            State::Head => self.take_head(line),
+            State::Header => self.parse_header(line),
             State::DataEnd if line.is_empty() => {
                 self.finish_chunk()?;
-                self.state = State::Head;
+                self.state = State::Header;
                 Ok(())
             }
-            State::Trailers => self.take_trailer(line),
+            State::Trailers => self.parse_trailer(line),
             State::DataEnd | State::Data { .. } | State::Done => Err(S3Error::with(
                 Code::IncompleteBody,
                 "A chunk is longer than its declared size.",
@@ -177,37 +178,37 @@ impl Decoder {
         }
     }
 
-    fn take_head(&mut self, line: &[u8]) -> Result<(), S3Error> {
-        let broken = || S3Error::with(Code::IncompleteBody, "A chunk header is malformed.");
-        let line = std::str::from_utf8(line).map_err(|_| broken())?;
+    fn parse_header(&mut self, line: &[u8]) -> Result<(), S3Error> {
+        let malformed = || S3Error::with(Code::IncompleteBody, "A chunk header is malformed.");
+        let line = std::str::from_utf8(line).map_err(|_| malformed())?;
         let mut fields = line.split(';').map(str::trim);
         let size = fields.next().unwrap_or_default();
         let digits = (1..=16).contains(&size.len()) && size.bytes().all(|b| b.is_ascii_hexdigit());
-        let size = u64::from_str_radix(size, 16).ok().filter(|_| digits).ok_or_else(broken)?;
+        let size = u64::from_str_radix(size, 16).ok().filter(|_| digits).ok_or_else(malformed)?;
         let signature = fields.find_map(|field| field.strip_prefix("chunk-signature="));
         signature.unwrap_or_default().clone_into(&mut self.signature);
         if size == 0 {
             self.finish_chunk()?;
             self.state = State::Trailers;
         } else {
-            self.state = State::Data { left: size };
+            self.state = State::Data { remaining: size };
         }
         Ok(())
     }
 
     fn finish_chunk(&mut self) -> Result<(), S3Error> {
-        let Some(signer) = &mut self.signer else { return Ok(()) };
+        let Some(verifier) = &mut self.verifier else { return Ok(()) };
         let sha256 = std::mem::replace(&mut self.sha256, digest::Context::new(&digest::SHA256));
-        Ok(signer.chunk(sha256.finish().as_ref(), &self.signature)?)
+        Ok(verifier.chunk(sha256.finish().as_ref(), &self.signature)?)
     }
 
-    fn take_trailer(&mut self, line: &[u8]) -> Result<(), S3Error> {
+    fn parse_trailer(&mut self, line: &[u8]) -> Result<(), S3Error> {
         let malformed = || S3Error::new(Code::MalformedTrailer);
         let line = std::str::from_utf8(line).map_err(|_| malformed())?.trim();
         if line.is_empty() {
             let unsigned = self.trailers.last().is_some_and(|trailer| !is_signature(trailer));
-            if unsigned && self.signer.is_some() && !self.parted {
-                self.parted = true;
+            if unsigned && self.verifier.is_some() && !self.saw_empty_line {
+                self.saw_empty_line = true;
                 return Ok(());
             }
             return self.finish_trailers();
@@ -227,16 +228,16 @@ impl Decoder {
     /// Verifies the trailer signature, which covers the preceding trailers and must be the last
     /// line.
     fn check_trailers(&mut self, signature: &str) -> Result<(), S3Error> {
-        let Some(signer) = &mut self.signer else { return Ok(()) };
+        let Some(verifier) = &mut self.verifier else { return Ok(()) };
         let lines: String =
             self.trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         let sha256 = digest::digest(&digest::SHA256, lines.as_bytes());
-        Ok(signer.trailer(sha256.as_ref(), signature)?)
+        Ok(verifier.trailer(sha256.as_ref(), signature)?)
     }
 
     fn finish_trailers(&mut self) -> Result<(), S3Error> {
         let is_signed = self.trailers.last().is_some_and(is_signature);
-        if self.with_trailers && self.signer.is_some() && !is_signed {
+        if self.with_trailers && self.verifier.is_some() && !is_signed {
             return Err(unsigned_trailers());
         }
         if self.trailers.iter().filter(|trailer| is_signature(trailer)).count() > 1 {
@@ -258,7 +259,7 @@ fn unsigned_trailers() -> S3Error {
 
 /// Whether trailers may follow the last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trailing {
+pub(super) enum TrailerPolicy {
     /// Trailers are allowed.
     Expected,
     /// Trailers are an error.
@@ -270,20 +271,20 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::{Decoder, Step, Trailing};
+    use super::{Decoder, Step, TrailerPolicy};
     use crate::s3::error::S3Error;
 
     type Decoded = (Vec<u8>, Vec<(String, String)>);
 
-    fn decode(pieces: Vec<Bytes>) -> Result<Decoded, S3Error> {
-        let mut decoder = Decoder::new(None, Trailing::Expected);
+    fn decode(buffers: Vec<Bytes>) -> Result<Decoded, S3Error> {
+        let mut decoder = Decoder::new(None, TrailerPolicy::Expected);
         let mut body = Vec::new();
-        for mut piece in pieces {
+        for mut buffer in buffers {
             loop {
-                match decoder.step(&mut piece)? {
+                match decoder.step(&mut buffer)? {
                     Step::Data(data) => body.extend_from_slice(&data),
-                    Step::Hungry => break,
-                    Step::Done if piece.is_empty() => break,
+                    Step::NeedInput => break,
+                    Step::Done if buffer.is_empty() => break,
                     Step::Done => return Ok((body, decoder.trailers().to_vec())),
                 }
             }
@@ -304,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_lengths_and_endless_lines_are_refused() {
+    fn invalid_lengths_and_oversized_lines_are_rejected() {
         for text in ["fffffffffffffffff\r\n", "-1\r\n", "+1\r\n", "\r\n", "zz\r\n", "1\r\nab\r\n"] {
             assert!(decode(vec![Bytes::from_static(text.as_bytes())]).is_err(), "{text:?}");
         }
@@ -314,20 +315,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn however_the_stream_is_cut_the_body_is_the_same(
+        fn the_result_is_independent_of_buffer_boundaries(
             body: Vec<u8>, chunk in 1usize..40, cut in 1usize..20,
         ) {
             let framed = frame(&body, chunk);
-            let pieces = framed.chunks(cut).map(Bytes::copy_from_slice).collect();
+            let buffers = framed.chunks(cut).map(Bytes::copy_from_slice).collect();
 
-            let (decoded, trailers) = decode(pieces).unwrap();
+            let (decoded, trailers) = decode(buffers).unwrap();
 
             prop_assert_eq!(decoded, body);
             prop_assert_eq!(trailers, vec![("x-amz-checksum-crc32".into(), "AAAAAA==".into())]);
         }
 
         #[test]
-        fn a_stream_that_breaks_off_is_incomplete(body: Vec<u8>, at in any::<proptest::sample::Index>()) {
+        fn a_truncated_stream_is_an_error(body: Vec<u8>, at in any::<proptest::sample::Index>()) {
             let framed = frame(&body, 7);
             let cut = at.index(framed.len());
 

@@ -64,7 +64,7 @@ pub(crate) fn parse(text: &str) -> Option<ChecksumAlgorithm> {
 }
 
 /// Decodes a Base64 checksum. Returns `None` if it is invalid or has the wrong length.
-pub(crate) fn decode_sum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode_checksum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok().filter(|raw| raw.len() == algorithm.width())
 }
 
@@ -73,16 +73,17 @@ pub(crate) struct Digests {
     md5: SharedMd5,
     /// The requested checksums other than MD5, which is always computed.
     sums: Vec<(ChecksumAlgorithm, ChecksumHasher)>,
-    is_md5_asked: bool,
+    is_md5_requested: bool,
 }
 
 impl Digests {
     /// Creates digests that compute MD5 and each distinct algorithm in `algorithms`.
     pub(crate) fn new(algorithms: impl IntoIterator<Item = ChecksumAlgorithm>) -> Self {
-        let mut digests = Self { md5: SharedMd5::default(), sums: Vec::new(), is_md5_asked: false };
+        let mut digests =
+            Self { md5: SharedMd5::default(), sums: Vec::new(), is_md5_requested: false };
         for algorithm in algorithms {
             if algorithm == ChecksumAlgorithm::Md5 {
-                digests.is_md5_asked = true;
+                digests.is_md5_requested = true;
             } else if digests.sums.iter().all(|(other, _)| *other != algorithm) {
                 digests.sums.push((algorithm, ChecksumHasher::new(algorithm)));
             }
@@ -92,7 +93,7 @@ impl Digests {
 
     /// Selects the MD5 implementation for a body of `bytes` bytes, or of unknown length. Call this
     /// before adding data.
-    pub(crate) fn of_length(self, bytes: Option<u64>) -> Self {
+    pub(crate) fn for_length(self, bytes: Option<u64>) -> Self {
         if is_bulk(bytes) { Self { md5: SharedMd5::of_bulk(), ..self } } else { self }
     }
 
@@ -114,7 +115,7 @@ impl Digests {
         let sums = self.sums.into_iter();
         let mut checksums: Vec<Checksum> =
             sums.map(|(algorithm, sum)| checksum(algorithm, &sum.finish())).collect();
-        if self.is_md5_asked {
+        if self.is_md5_requested {
             checksums.push(checksum(ChecksumAlgorithm::Md5, &self.md5.digest()));
         }
         VerifiedBody { md5: BodyMd5::Shared(self.md5), checksums }
@@ -127,7 +128,7 @@ mod tests {
 
     /// The expected values come from AWS's own libraries (botocore with awscrt).
     #[test]
-    fn clients_read_these_values() {
+    fn checksums_match_the_aws_libraries() {
         let mut digests = Digests::new(ChecksumAlgorithm::ALL);
         digests.update(&"1234".into());
         digests.update(&"56789".into());
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn every_spelling_is_made_of_the_name() {
+    fn header_and_element_names_derive_from_the_algorithm_name() {
         for algorithm in ChecksumAlgorithm::ALL {
             let name = name(algorithm);
 

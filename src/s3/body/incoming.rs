@@ -13,9 +13,9 @@ use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
 use ring::digest;
 
-use super::chunked::{Decoder, Step, Trailing};
+use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests::{self, Digests};
-use super::promise::Promise;
+use super::expectations::BodyExpectations;
 use crate::auth::Payload;
 use crate::catalog::{BodyError, BodySource, Checksum, ChecksumAlgorithm, VerifiedBody};
 use crate::env::{Clock, deadline_in, timeout_at};
@@ -23,14 +23,14 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 
 /// Maximum time for which a client may send no data.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum upload rate. Each multiple of this many bytes allows the client one more second of
 /// waiting time, so a trickling client cannot hold its slot indefinitely.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
 /// Timeout for receiving a complete document. It also limits how stale the earlier authorization
 /// can become.
-const DOCUMENT_TIME_MAX: Duration = Duration::from_secs(60);
+const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum size of a body: 5 GiB, the S3 limit for one PUT or part.
 pub(crate) const BODY_BYTES_MAX: u64 = 5 << 30;
@@ -47,50 +47,68 @@ pub(crate) struct UnreadBody {
     /// The framing and payload hash from the signature.
     pub(crate) payload: Payload,
     /// The length and checksums declared in the headers.
-    pub(crate) promise: Promise,
+    pub(crate) declared: BodyExpectations,
     /// The clock for read timeouts.
     pub(crate) clock: Arc<dyn Clock>,
 }
 
 impl UnreadBody {
     /// Starts reading the body.
-    pub(crate) fn open(self) -> Incoming {
-        Incoming::new(self.body, self.payload, self.promise, self.clock)
+    pub(crate) fn open(self) -> IncomingBody {
+        IncomingBody::new(self.body, self.payload, self.declared, self.clock)
     }
 }
 
 /// A request body that is being read and verified.
-pub(crate) struct Incoming {
+pub(crate) struct IncomingBody {
     body: Body,
     framing: Framing,
-    promise: Promise,
+    declared: BodyExpectations,
     digests: Option<Digests>,
     sha256: Option<(digest::Context, [u8; 32])>,
-    seen: u64,
+    decoded_bytes: u64,
     ended: bool,
     clock: Arc<dyn Clock>,
     /// Bytes received so far, including framing.
-    came: u64,
+    received_bytes: u64,
     /// Total time spent waiting for the client.
     waited: Duration,
 }
 
-impl Incoming {
-    fn new(body: Body, payload: Payload, promise: Promise, clock: Arc<dyn Clock>) -> Self {
+impl IncomingBody {
+    fn new(
+        body: Body,
+        payload: Payload,
+        declared: BodyExpectations,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let (framing, sha256) = match payload {
             Payload::Unsigned => (Framing::Plain, None),
             Payload::Signed(sum) => {
                 (Framing::Plain, Some((digest::Context::new(&digest::SHA256), sum)))
             }
             Payload::Chunked { signer, trailers } => {
-                let trailing = if trailers { Trailing::Expected } else { Trailing::Forbidden };
+                let trailing =
+                    if trailers { TrailerPolicy::Expected } else { TrailerPolicy::Forbidden };
                 let decoder = Box::new(Decoder::new(signer, trailing));
                 (Framing::Chunked { decoder, pending: Bytes::new() }, None)
             }
         };
-        let digests = Some(Digests::new(promise.compute.iter().copied()).of_length(promise.length));
-        let (seen, ended, came, waited) = (0, false, 0, Duration::ZERO);
-        Self { body, framing, promise, digests, sha256, seen, ended, clock, came, waited }
+        let digests =
+            Some(Digests::new(declared.compute.iter().copied()).for_length(declared.length));
+        let (decoded_bytes, ended, received_bytes, waited) = (0, false, 0, Duration::ZERO);
+        Self {
+            body,
+            framing,
+            declared,
+            digests,
+            sha256,
+            decoded_bytes,
+            ended,
+            clock,
+            received_bytes,
+            waited,
+        }
     }
 
     /// Returns the next buffer from the socket.
@@ -100,19 +118,21 @@ impl Incoming {
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => frame,
                 None => {
-                    let earned = IDLE_MAX + Duration::from_secs(self.came / BYTES_PER_SECOND_MIN);
-                    let patience = earned.saturating_sub(self.waited).min(IDLE_MAX);
-                    let began = self.clock.monotonic();
-                    let frame = timeout_at(&*self.clock, began + patience, self.body.frame()).await;
-                    self.waited += self.clock.monotonic().since(began);
-                    frame.ok_or_else(|| S3Error::new(Code::RequestTimeout).rejected())?
+                    let allowance = IDLE_TIMEOUT
+                        + Duration::from_secs(self.received_bytes / BYTES_PER_SECOND_MIN);
+                    let timeout = allowance.saturating_sub(self.waited).min(IDLE_TIMEOUT);
+                    let started = self.clock.monotonic();
+                    let frame =
+                        timeout_at(&*self.clock, started + timeout, self.body.frame()).await;
+                    self.waited += self.clock.monotonic().since(started);
+                    frame.ok_or_else(|| S3Error::new(Code::RequestTimeout).into_body_error())?
                 }
             };
             let Some(frame) = frame else { return Ok(None) };
             let frame = frame.map_err(|error| BodyError::Broken { reason: error.to_string() })?;
             match frame.into_data() {
                 Ok(data) if !data.is_empty() => {
-                    self.came += data.len() as u64;
+                    self.received_bytes += data.len() as u64;
                     return Ok(Some(data));
                 }
                 _ => {}
@@ -120,24 +140,24 @@ impl Incoming {
         }
     }
 
-    async fn unframed(&mut self) -> Result<Option<Bytes>, BodyError> {
+    async fn next_decoded(&mut self) -> Result<Option<Bytes>, BodyError> {
         loop {
             let Framing::Chunked { decoder, pending } = &mut self.framing else {
                 return self.fetch().await;
             };
-            match decoder.step(pending).map_err(S3Error::rejected)? {
+            match decoder.step(pending).map_err(S3Error::into_body_error)? {
                 Step::Data(data) => return Ok(Some(data)),
                 Step::Done if !pending.is_empty() => {
-                    return Err(S3Error::new(Code::IncompleteBody).rejected());
+                    return Err(S3Error::new(Code::IncompleteBody).into_body_error());
                 }
-                Step::Hungry | Step::Done => {}
+                Step::NeedInput | Step::Done => {}
             }
             let more = self.fetch().await?;
             let Framing::Chunked { decoder, pending } = &mut self.framing else { continue };
             match more {
                 Some(more) => *pending = more,
                 None => {
-                    decoder.end().map_err(S3Error::rejected)?;
+                    decoder.end().map_err(S3Error::into_body_error)?;
                     return Ok(None);
                 }
             }
@@ -145,13 +165,13 @@ impl Incoming {
     }
 
     fn account(&mut self, data: &Bytes) -> Result<(), BodyError> {
-        self.seen += data.len() as u64;
-        let most = self.promise.sizes.as_ref().map_or(BODY_BYTES_MAX, |sizes| *sizes.end());
-        if self.seen > BODY_BYTES_MAX.min(most) {
-            return Err(S3Error::new(Code::EntityTooLarge).rejected());
+        self.decoded_bytes += data.len() as u64;
+        let length_max = self.declared.sizes.as_ref().map_or(BODY_BYTES_MAX, |sizes| *sizes.end());
+        if self.decoded_bytes > BODY_BYTES_MAX.min(length_max) {
+            return Err(S3Error::new(Code::EntityTooLarge).into_body_error());
         }
-        if self.promise.length.is_some_and(|length| self.seen > length) {
-            return Err(S3Error::new(Code::IncompleteBody).rejected());
+        if self.declared.length.is_some_and(|length| self.decoded_bytes > length) {
+            return Err(S3Error::new(Code::IncompleteBody).into_body_error());
         }
         if let Some(digests) = &mut self.digests {
             digests.update(data);
@@ -163,24 +183,24 @@ impl Incoming {
         Ok(())
     }
 
-    fn verdict(&mut self) -> Result<VerifiedBody, S3Error> {
-        let whole = self.promise.length.is_none_or(|length| length == self.seen);
-        let digests = self.digests.take().filter(|_| self.ended && whole);
+    fn verify_body(&mut self) -> Result<VerifiedBody, S3Error> {
+        let is_complete = self.declared.length.is_none_or(|length| length == self.decoded_bytes);
+        let digests = self.digests.take().filter(|_| self.ended && is_complete);
         let found = digests.ok_or(Code::IncompleteBody)?.finish();
-        if self.promise.sizes.as_ref().is_some_and(|sizes| self.seen < *sizes.start()) {
+        if self.declared.sizes.as_ref().is_some_and(|sizes| self.decoded_bytes < *sizes.start()) {
             return Err(Code::EntityTooSmall.into());
         }
-        if let Some((sha256, promised)) = self.sha256.take()
-            && sha256.finish().as_ref() != promised
+        if let Some((sha256, expected)) = self.sha256.take()
+            && sha256.finish().as_ref() != expected
         {
             return Err(Code::ContentSha256Mismatch.into());
         }
-        if self.promise.md5.is_some_and(|promised| promised != found.md5.digest()) {
+        if self.declared.md5.is_some_and(|expected| expected != found.md5.digest()) {
             return Err(Code::BadDigest.into());
         }
-        if let Some((algorithm, raw)) = self.promised_sum()? {
-            let promised = STANDARD.encode(raw);
-            let same = |sum: &Checksum| sum.algorithm == algorithm && sum.value == promised;
+        if let Some((algorithm, raw)) = self.expected_checksum()? {
+            let expected = STANDARD.encode(raw);
+            let same = |sum: &Checksum| sum.algorithm == algorithm && sum.value == expected;
             if !found.checksums.iter().any(same) {
                 let name = digests::name(algorithm);
                 let message =
@@ -193,40 +213,40 @@ impl Incoming {
 
     /// Returns the checksum that the client sent in a header or a trailer. Call this after the body
     /// has ended.
-    fn promised_sum(&mut self) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
+    fn expected_checksum(&mut self) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
         let Framing::Chunked { decoder, .. } = &self.framing else {
-            return Ok(self.promise.sum.take());
+            return Ok(self.declared.checksum.take());
         };
         let malformed = || S3Error::new(Code::MalformedTrailer);
-        let Some(algorithm) = self.promise.trailer else {
+        let Some(algorithm) = self.declared.trailer else {
             // The request signature does not cover a trailer that `x-amz-trailer` did not declare.
             let none = decoder.trailers().is_empty();
-            return if none { Ok(self.promise.sum.take()) } else { Err(malformed()) };
+            return if none { Ok(self.declared.checksum.take()) } else { Err(malformed()) };
         };
         let [(name, value)] = decoder.trailers() else { return Err(malformed()) };
         if name != digests::header_name(algorithm) {
             return Err(malformed());
         }
-        let wrong = || {
+        let invalid = || {
             let message = format!("Value for {name} trailing header is invalid.");
             S3Error::with(Code::InvalidRequest, message)
         };
-        let raw = digests::decode_sum(algorithm, value).ok_or_else(wrong)?;
+        let raw = digests::decode_checksum(algorithm, value).ok_or_else(invalid)?;
         Ok(Some((algorithm, raw)))
     }
 }
 
 #[async_trait]
-impl BodySource for Incoming {
+impl BodySource for IncomingBody {
     fn length(&self) -> Option<u64> {
-        self.promise.length
+        self.declared.length
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         if self.ended {
             return Ok(None);
         }
-        let data = self.unframed().await?;
+        let data = self.next_decoded().await?;
         match &data {
             Some(data) => self.account(data)?,
             None => self.ended = true,
@@ -235,7 +255,7 @@ impl BodySource for Incoming {
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        self.verdict().map_err(S3Error::rejected)
+        self.verify_body().map_err(S3Error::into_body_error)
     }
 }
 
@@ -244,24 +264,24 @@ impl BodySource for Incoming {
 /// # Errors
 /// Returns `MaxMessageLengthExceeded`, `RequestTimeout`, or an error from the verification of the
 /// body.
-pub(crate) async fn read_document(body: &mut Incoming, limit: usize) -> Result<Bytes, S3Error> {
+pub(crate) async fn read_document(body: &mut IncomingBody, limit: usize) -> Result<Bytes, S3Error> {
     let clock = Arc::clone(&body.clock);
-    let deadline = deadline_in(&*clock, DOCUMENT_TIME_MAX);
-    let read = timeout_at(&*clock, deadline, read_whole(body, limit)).await;
+    let deadline = deadline_in(&*clock, DOCUMENT_TIMEOUT);
+    let read = timeout_at(&*clock, deadline, read_to_end(body, limit)).await;
     read.unwrap_or_else(|| Err(Code::RequestTimeout.into()))
 }
 
-async fn read_whole(body: &mut Incoming, limit: usize) -> Result<Bytes, S3Error> {
+async fn read_to_end(body: &mut IncomingBody, limit: usize) -> Result<Bytes, S3Error> {
     let too_long = || S3Error::with(Code::MaxMessageLengthExceeded, "Your request was too big.");
     if body.length().is_some_and(|length| length > limit as u64) {
         return Err(too_long());
     }
     let mut document = BytesMut::new();
-    while let Some(piece) = body.next().await? {
-        if document.len() + piece.len() > limit {
+    while let Some(buffer) = body.next().await? {
+        if document.len() + buffer.len() > limit {
             return Err(too_long());
         }
-        document.extend_from_slice(&piece);
+        document.extend_from_slice(&buffer);
     }
     body.verify()?;
     Ok(document.freeze())
@@ -276,11 +296,11 @@ mod tests {
     use bytes::Bytes;
     use futures_util::{FutureExt as _, StreamExt as _, stream};
 
-    use super::{Incoming, UnreadBody};
+    use super::{IncomingBody, UnreadBody};
     use crate::auth::{ChunkVerifier, Payload, SigningKey};
     use crate::catalog::{BodySource as _, VerifiedBody};
     use crate::env::{Clock as _, OsClock};
-    use crate::s3::body::Promise;
+    use crate::s3::body::BodyExpectations;
     use crate::s3::error::{Code, S3Error};
 
     /// Returns the AWS example of a signed stream: chunks of 65,536 and 1,024 bytes of `a`.
@@ -308,28 +328,28 @@ mod tests {
         Payload::Chunked { signer: Some(Box::new(signer)), trailers: false }
     }
 
-    fn incoming(payload: Payload, promise: Promise, wire: &[u8]) -> Incoming {
-        let pieces: Vec<_> = wire.chunks(1_000).map(Bytes::copy_from_slice).collect();
-        let pieces = stream::iter(pieces.into_iter().map(Ok::<_, std::io::Error>));
+    fn incoming(payload: Payload, declared: BodyExpectations, wire: &[u8]) -> IncomingBody {
+        let buffers: Vec<_> = wire.chunks(1_000).map(Bytes::copy_from_slice).collect();
+        let buffers = stream::iter(buffers.into_iter().map(Ok::<_, std::io::Error>));
         let clock = Arc::new(OsClock::new());
-        UnreadBody { body: Body::from_stream(pieces), payload, promise, clock }.open()
+        UnreadBody { body: Body::from_stream(buffers), payload, declared, clock }.open()
     }
 
-    async fn read(mut body: Incoming) -> Result<(Vec<u8>, VerifiedBody), S3Error> {
+    async fn read(mut body: IncomingBody) -> Result<(Vec<u8>, VerifiedBody), S3Error> {
         let mut bytes = Vec::new();
-        while let Some(piece) = body.next().await? {
-            bytes.extend_from_slice(&piece);
+        while let Some(buffer) = body.next().await? {
+            bytes.extend_from_slice(&buffer);
         }
         Ok((bytes, body.verify()?))
     }
 
-    fn promise(length: u64) -> Promise {
-        Promise { length: Some(length), ..Promise::default() }
+    fn declared(length: u64) -> BodyExpectations {
+        BodyExpectations { length: Some(length), ..BodyExpectations::default() }
     }
 
     #[tokio::test]
-    async fn the_example_of_a_signed_stream_is_unframed_and_verified() {
-        let (bytes, _) = read(incoming(signed(), promise(66_560), &aws_example())).await.unwrap();
+    async fn the_aws_example_stream_is_decoded_and_verified() {
+        let (bytes, _) = read(incoming(signed(), declared(66_560), &aws_example())).await.unwrap();
 
         assert!(bytes.len() == 66_560 && bytes.iter().all(|byte| *byte == b'a'));
     }
@@ -354,14 +374,15 @@ mod tests {
         let scope = "20130524/us-east-1/s3/aws4_request";
         let signer = Some(Box::new(ChunkVerifier::new(key, "20130524T000000Z", scope, seed)));
         let crc = crate::catalog::ChecksumAlgorithm::Crc32c;
-        let promise = Promise { trailer: Some(crc), compute: vec![crc], ..promise(66_560) };
+        let declared =
+            BodyExpectations { trailer: Some(crc), compute: vec![crc], ..declared(66_560) };
         let payload = Payload::Chunked { signer, trailers: true };
-        let read = read(incoming(payload, promise, &framed)).await;
+        let read = read(incoming(payload, declared, &framed)).await;
         read.map(|(bytes, _)| bytes.len()).map_err(|error| error.code.text())
     }
 
     #[tokio::test]
-    async fn signed_trailers_may_be_parted_from_their_signature() {
+    async fn an_empty_line_may_precede_the_trailer_signature() {
         let sum = "x-amz-checksum-crc32c:sOO8/Q==";
         let signature = "x-amz-trailer-signature:\
                          d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435";
@@ -375,14 +396,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_signed_stream_with_one_byte_changed_or_cut_off_is_refused() {
+    async fn a_modified_or_truncated_signed_stream_is_rejected() {
         let mut changed = aws_example();
         changed[30_000] ^= 1;
         let cut = &aws_example()[..60_000];
 
-        let changed = read(incoming(signed(), promise(66_560), &changed)).await.unwrap_err();
-        let cut = read(incoming(signed(), promise(66_560), cut)).await.unwrap_err();
-        let longer = read(incoming(signed(), promise(100), &aws_example())).await.unwrap_err();
+        let changed = read(incoming(signed(), declared(66_560), &changed)).await.unwrap_err();
+        let cut = read(incoming(signed(), declared(66_560), cut)).await.unwrap_err();
+        let longer = read(incoming(signed(), declared(100), &aws_example())).await.unwrap_err();
 
         assert_eq!(changed.code.text(), "SignatureDoesNotMatch");
         assert_eq!(cut.code.text(), "IncompleteBody");
@@ -390,22 +411,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_promise_is_checked_before_the_verdict() {
-        let wrong = [
-            (Payload::Signed([0; 32]), promise(3), "XAmzContentSHA256Mismatch"),
-            (Payload::Unsigned, promise(4), "IncompleteBody"),
-            (Payload::Unsigned, Promise { md5: Some([0; 16]), ..promise(3) }, "BadDigest"),
+    async fn the_declared_hash_length_and_md5_are_verified() {
+        let invalid = [
+            (Payload::Signed([0; 32]), declared(3), "XAmzContentSHA256Mismatch"),
+            (Payload::Unsigned, declared(4), "IncompleteBody"),
+            (
+                Payload::Unsigned,
+                BodyExpectations { md5: Some([0; 16]), ..declared(3) },
+                "BadDigest",
+            ),
         ];
-        for (payload, promise, code) in wrong {
+        for (payload, promise, code) in invalid {
             let error = read(incoming(payload, promise, b"abc")).await.unwrap_err();
             assert_eq!(error.code.text(), code);
         }
-        let (_, verified) = read(incoming(Payload::Unsigned, promise(3), b"abc")).await.unwrap();
+        let (_, verified) = read(incoming(Payload::Unsigned, declared(3), b"abc")).await.unwrap();
         assert_eq!(hex::encode(verified.md5.digest()), "900150983cd24fb0d6963f7d28e17f72");
     }
 
     #[tokio::test]
-    async fn a_trailer_must_be_the_announced_one_and_match() {
+    async fn a_trailer_must_be_declared_and_correct() {
         use crate::catalog::ChecksumAlgorithm::Crc32;
 
         for (trailer, announced, code) in [
@@ -421,33 +446,33 @@ mod tests {
             ("", None, None),
         ] {
             let compute = announced.into_iter().collect();
-            let promise = Promise { trailer: announced, compute, ..promise(3) };
+            let declared = BodyExpectations { trailer: announced, compute, ..declared(3) };
             let wire = format!("3\r\nabc\r\n0\r\n{trailer}\r\n");
             let payload = Payload::Chunked { signer: None, trailers: true };
 
-            let result = read(incoming(payload, promise, wire.as_bytes())).await;
+            let result = read(incoming(payload, declared, wire.as_bytes())).await;
 
             assert_eq!(result.err().map(|error| error.code.text()), code, "{trailer}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_trickles_loses_its_place_and_a_slow_one_does_not() {
-        let sent = async |pieces: u64, size: usize, pause: u64| {
+    async fn only_a_client_below_the_minimum_rate_times_out() {
+        let upload = async |buffers: u64, size: usize, pause: u64| {
             let clock = Arc::new(OsClock::new());
-            let (timer, piece) = (Arc::clone(&clock), Bytes::from(vec![7; size]));
-            let pieces = stream::iter(0..pieces).then(move |_| {
-                let piece = piece.clone();
-                timer.sleep(Duration::from_secs(pause)).map(|()| Ok::<_, std::io::Error>(piece))
+            let (timer, buffer) = (Arc::clone(&clock), Bytes::from(vec![7; size]));
+            let buffers = stream::iter(0..buffers).then(move |_| {
+                let buffer = buffer.clone();
+                timer.sleep(Duration::from_secs(pause)).map(|()| Ok::<_, std::io::Error>(buffer))
             });
-            let body = Body::from_stream(pieces);
-            let (payload, promise) = (Payload::Unsigned, Promise::default());
-            let unread = UnreadBody { body, payload, promise, clock };
+            let body = Body::from_stream(buffers);
+            let (payload, declared) = (Payload::Unsigned, BodyExpectations::default());
+            let unread = UnreadBody { body, payload, declared, clock };
             read(unread.open()).await.map(|(bytes, _)| bytes.len()).map_err(|error| error.code)
         };
 
-        assert_eq!(sent(3, 1, 25).await, Err(Code::RequestTimeout));
-        assert_eq!(sent(20, 32 << 10, 25).await, Ok(20 * (32 << 10)));
-        assert_eq!(sent(1, 32 << 10, 31).await, Err(Code::RequestTimeout));
+        assert_eq!(upload(3, 1, 25).await, Err(Code::RequestTimeout));
+        assert_eq!(upload(20, 32 << 10, 25).await, Ok(20 * (32 << 10)));
+        assert_eq!(upload(1, 32 << 10, 31).await, Err(Code::RequestTimeout));
     }
 }

@@ -9,14 +9,14 @@
 
 mod chunked;
 mod digests;
+mod expectations;
 mod incoming;
-mod promise;
 
 pub(crate) use digests::{
     Digests, element_name, header_name, name as algorithm_name, parse as parse_algorithm,
 };
+pub(crate) use expectations::{BodyExpectations, BodyKind};
 pub(crate) use incoming::{BODY_BYTES_MAX, UnreadBody, read_document};
-pub(crate) use promise::{Content, Promise};
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/s3_body.rs"]

@@ -23,7 +23,7 @@ pub trait Health: Send + Sync + 'static {
 
 /// Returns the health check that `request` selects. A signed request, or a request for an existing
 /// bucket, is never a health check.
-pub(crate) fn asked(
+pub(crate) fn requested_check(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
 ) -> Option<HealthCheck> {
@@ -36,14 +36,14 @@ pub(crate) fn asked(
 
 /// Runs a health check. The response is only "yes" or "no", because the endpoint is
 /// unauthenticated.
-pub(crate) async fn answer(check: HealthCheck, node: &dyn Health) -> Reply {
-    let is_well = match check {
+pub(crate) async fn respond(check: HealthCheck, node: &dyn Health) -> Reply {
+    let is_healthy = match check {
         HealthCheck::Live => true,
         HealthCheck::Ready => node.is_ready(),
         HealthCheck::Cluster => node.is_cluster_fit().await,
         HealthCheck::ReadyAndCluster => node.is_ready() && node.is_cluster_fit().await,
     };
-    let (status, text) = match is_well {
+    let (status, text) = match is_healthy {
         true => (StatusCode::OK, "yes\n"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "no\n"),
     };
@@ -58,7 +58,7 @@ pub(crate) async fn answer(check: HealthCheck, node: &dyn Health) -> Reply {
 mod tests {
     use async_trait::async_trait;
 
-    use super::{Health, answer, asked};
+    use super::{Health, requested_check, respond};
     use crate::s3::request::Request;
 
     /// A fake node. The fields are the node's readiness and the cluster's health.
@@ -80,13 +80,13 @@ mod tests {
         let request = http::Request::builder().method(method).uri(uri).header("host", host);
         let request = request.header(header, "x").body(()).unwrap();
         let request = Request::parse(request.into_parts().0, &["root.org".to_owned()]).unwrap();
-        let check = asked(&request, |name| name == "minio")?;
-        Some(answer(check, node).await.status().as_u16())
+        let check = requested_check(&request, |name| name == "minio")?;
+        Some(respond(check, node).await.status().as_u16())
     }
 
     #[tokio::test]
-    async fn each_check_asks_for_its_part() {
-        for (path, ready, fit, expected) in [
+    async fn each_check_tests_its_own_condition() {
+        for (path, ready, healthy, expected) in [
             ("/health/live", false, false, 200),
             ("/health/ready", true, false, 200),
             ("/health/ready", false, true, 503),
@@ -95,14 +95,14 @@ mod tests {
         ] {
             for method in ["GET", "HEAD"] {
                 let line = format!("{method} {path}");
-                let found = status(&line, "h", "accept", &Node(ready, fit)).await;
-                assert_eq!(found, Some(expected), "{line} {ready} {fit}");
+                let found = status(&line, "h", "accept", &Node(ready, healthy)).await;
+                assert_eq!(found, Some(expected), "{line} {ready} {healthy}");
             }
         }
     }
 
     #[tokio::test]
-    async fn objects_and_signed_requests_are_no_checks() {
+    async fn object_requests_and_signed_requests_are_not_health_checks() {
         let node = Node(true, true);
         for (line, host, header) in [
             ("GET /minio/health/live", "h", "accept"),

@@ -2,5 +2,5 @@
 //! responses for related APIs that Quorate does not implement.
 
 pub(super) mod health;
-pub(super) mod neighbours;
+pub(super) mod unsupported_apis;
 pub(super) mod welcome;

@@ -26,7 +26,7 @@ pub struct ConsolePorts {
 }
 
 /// Returns whether `request` is an anonymous browser request for the root path.
-pub(crate) fn is_wanted(request: &Request) -> bool {
+pub(crate) fn is_browser_request(request: &Request) -> bool {
     let accepted = request.header("accept").unwrap_or_default().split(',');
     let mut kinds = accepted.filter_map(|kind| kind.split(';').next());
     request.method == Method::GET
@@ -41,7 +41,7 @@ pub(crate) fn is_wanted(request: &Request) -> bool {
 /// submission.
 pub(crate) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -> Reply {
     let page = PAGE.replace("{STYLE}", STYLE).replace("{ENDPOINT}", &endpoint(request, peer));
-    let page = page.replace("{CONSOLE}", &way_to_console(request, ports));
+    let page = page.replace("{CONSOLE}", &console_link(request, ports));
     let mut reply = Response::new(Body::from(page));
     let style = STANDARD.encode(digest(&SHA256, STYLE.as_bytes()));
     let policy = format!(
@@ -70,14 +70,14 @@ fn plain_host(request: &Request) -> Option<&str> {
 
 /// Returns a link to the console if the browser can reach it under the request's host name, and a
 /// configuration hint otherwise.
-fn way_to_console(request: &Request, ports: ConsolePorts) -> String {
+fn console_link(request: &Request, ports: ConsolePorts) -> String {
     let authority = plain_host(request).and_then(|host| host.parse::<http::uri::Authority>().ok());
     let link = authority.and_then(|authority| {
         let name = authority.host();
         let is_local = matches!(name, "localhost" | "127.0.0.1" | "[::1]");
         let url = |scheme: &str, at: SocketAddr| {
-            let is_reached = is_local || !at.ip().is_loopback();
-            is_reached.then(|| format!("{scheme}://{name}:{}/console/", at.port()))
+            let is_reachable = is_local || !at.ip().is_loopback();
+            is_reachable.then(|| format!("{scheme}://{name}:{}/console/", at.port()))
         };
         ports.tls.and_then(|at| url("https", at)).or_else(|| url("http", ports.admin))
     });
@@ -106,7 +106,7 @@ fn endpoint(request: &Request, peer: Option<Peer>) -> String {
 mod tests {
     use http_body_util::BodyExt as _;
 
-    use super::{ConsolePorts, is_wanted, page, way_to_console};
+    use super::{ConsolePorts, console_link, is_browser_request, page};
     use crate::s3::request::Request;
 
     fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn only_a_browser_at_the_endpoint_itself_gets_the_page() {
-        assert!(is_wanted(&request("/", &[BROWSER, ("host", "h")])));
+        assert!(is_browser_request(&request("/", &[BROWSER, ("host", "h")])));
         for (uri, headers) in [
             ("/", &[("host", "h")][..]),
             ("/", &[("accept", "*/*"), ("host", "h")]),
@@ -130,7 +130,7 @@ mod tests {
             ("/bucket", &[BROWSER, ("host", "h")]),
             ("/?list-type=2", &[BROWSER, ("host", "h")]),
         ] {
-            assert!(!is_wanted(&request(uri, headers)), "{uri} {headers:?}");
+            assert!(!is_browser_request(&request(uri, headers)), "{uri} {headers:?}");
         }
     }
 
@@ -140,18 +140,18 @@ mod tests {
     }
 
     #[test]
-    fn browsers_are_led_to_a_port_of_the_console_that_they_can_reach() {
-        let way = |host, tls| way_to_console(&request("/", &[("host", host)]), ports(tls));
+    fn the_console_link_uses_a_reachable_port() {
+        let link = |host, tls| console_link(&request("/", &[("host", host)]), ports(tls));
 
-        assert!(way("[::1]:9000", None).contains("\"http://[::1]:9001/console/\""));
-        assert!(way("a.org", Some("0.0.0.0:9006")).contains("\"https://a.org:9006/console/\""));
-        assert!(!way("a.org:9000", None).contains("href"));
-        assert!(!way("a\"b", Some("0.0.0.0:9006")).contains("href"));
+        assert!(link("[::1]:9000", None).contains("\"http://[::1]:9001/console/\""));
+        assert!(link("a.org", Some("0.0.0.0:9006")).contains("\"https://a.org:9006/console/\""));
+        assert!(!link("a.org:9000", None).contains("href"));
+        assert!(!link("a\"b", Some("0.0.0.0:9006")).contains("href"));
     }
 
     #[tokio::test]
-    async fn the_page_names_the_endpoint_and_takes_no_markup() {
-        let shown = async |host: &str, scheme: &str| {
+    async fn the_page_shows_the_endpoint_without_injected_markup() {
+        let render = async |host: &str, scheme: &str| {
             let headers = [BROWSER, ("host", host), ("x-forwarded-proto", scheme)];
             let reply = page(&request("/", &headers), None, ports(None));
             let policy = reply.headers()["content-security-policy"].to_str().unwrap().to_owned();
@@ -160,8 +160,8 @@ mod tests {
             String::from_utf8(body.to_vec()).unwrap()
         };
 
-        let plain = shown("s3.example.org:9000", "").await;
-        let odd = shown("<script>alert(1)</script>", "https").await;
+        let plain = render("s3.example.org:9000", "").await;
+        let odd = render("<script>alert(1)</script>", "https").await;
 
         assert!(plain.contains("AWS_ENDPOINT_URL=http://s3.example.org:9000\n"), "{plain}");
         assert!(odd.contains("AWS_ENDPOINT_URL=https://HOST:PORT\n") && !odd.contains("script"));

@@ -5,7 +5,7 @@ use http::HeaderMap;
 use crate::registry::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
 use crate::registry::{BucketRecord, OwnerId, Registry};
 use crate::s3::error::{Code, S3Error};
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
 /// Headers that grant a permission, in the order in which S3 lists them.
 const GRANTS: [(&str, Permission); 5] = [
@@ -19,24 +19,24 @@ const GRANTS: [(&str, Permission); 5] = [
 const CANNED: &str = "x-amz-acl";
 /// Maximum number of grants in an ACL, as in AWS.
 const GRANTS_MAX: usize = 100;
-const EVERYBODY: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
-const ANYBODY_SIGNED: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
+const ALL_USERS_URI: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
+const AUTHENTICATED_USERS_URI: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 
-const OWNER: [Shape; 2] = [Shape::text("ID"), Shape::text("DisplayName")];
-const GRANTEE: [Shape; 4] = [
-    Shape::text("ID"),
-    Shape::text("DisplayName"),
-    Shape::text("EmailAddress"),
-    Shape::text("URI"),
+const OWNER: [Schema; 2] = [Schema::text("ID"), Schema::text("DisplayName")];
+const GRANTEE: [Schema; 4] = [
+    Schema::text("ID"),
+    Schema::text("DisplayName"),
+    Schema::text("EmailAddress"),
+    Schema::text("URI"),
 ];
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "AccessControlPolicy",
     &[
-        Shape::of("Owner", &OWNER),
-        Shape::of(
+        Schema::of("Owner", &OWNER),
+        Schema::of(
             "AccessControlList",
-            &[Shape::of("Grant", &[Shape::of("Grantee", &GRANTEE), Shape::text("Permission")])
-                .list()],
+            &[Schema::of("Grant", &[Schema::of("Grantee", &GRANTEE), Schema::text("Permission")])
+                .repeated()],
         ),
     ],
 );
@@ -48,35 +48,35 @@ pub(crate) fn is_header(name: &str) -> bool {
 
 /// The ACL that a request specifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum RequestedAcl {
     /// The request specifies no ACL.
-    Nothing,
+    Unspecified,
     /// A canned ACL, such as `public-read`.
     Canned(CannedAcl),
     /// An explicit list of grants.
-    Listed(Vec<Grant>),
+    Grants(Vec<Grant>),
 }
 
-impl Wish {
+impl RequestedAcl {
     /// Parses the ACL headers.
     ///
     /// # Errors
     /// Returns `InvalidArgument` for an invalid value, `InvalidRequest` if there is both a canned
     /// ACL and a grant, or `NotImplemented` for a canned ACL that refers to an AWS service.
-    pub(crate) fn of_headers(headers: &HeaderMap) -> Result<Self, S3Error> {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, S3Error> {
         let mut grants = Vec::new();
         for (name, permission) in GRANTS {
             for value in headers.get_all(name) {
                 let text = value.to_str().unwrap_or_default();
                 for grantee in text.split(',') {
-                    grants.push((grantee_of_header(name, grantee.trim())?, permission));
+                    grants.push((parse_grantee(name, grantee.trim())?, permission));
                 }
             }
         }
         let Some(canned) = headers.get(CANNED) else {
             return check_count(grants).map(|grants| match grants.is_empty() {
-                true => Self::Nothing,
-                false => Self::Listed(grants),
+                true => Self::Unspecified,
+                false => Self::Grants(grants),
             });
         };
         if !grants.is_empty() {
@@ -85,7 +85,7 @@ impl Wish {
         }
         let text = canned.to_str().unwrap_or_default();
         if let "log-delivery-write" | "aws-exec-read" = text {
-            return Err(S3Error::header_not_served(CANNED).detail("Value", text));
+            return Err(S3Error::unsupported_header(CANNED).detail("Value", text));
         }
         let found = CannedAcl::ALL.into_iter().find(|(name, _)| *name == text);
         found
@@ -97,16 +97,16 @@ impl Wish {
     ///
     /// # Errors
     /// Returns `MalformedXML`, or `AccessDenied` if the document names a different owner.
-    pub(crate) fn of_document(document: &[u8], owner: &OwnerId) -> Result<Self, S3Error> {
+    pub(crate) fn from_document(document: &[u8], owner: &OwnerId) -> Result<Self, S3Error> {
         let root = xml::parse(document, &SHAPE)?;
         let named = root.all("Owner").next().and_then(|owner| owner.child("ID"));
         if named.is_some_and(|named| named.trim() != owner.0) {
             let message = "The owner cannot be changed by an access control list.";
             return Err(S3Error::with(Code::AccessDenied, message));
         }
-        let list = root.all("AccessControlList").next().ok_or(Code::MalformedXml)?;
-        let grants = list.all("Grant").map(grant_of_element).collect::<Result<Vec<_>, _>>()?;
-        check_count(grants).map(Self::Listed)
+        let acl_element = root.all("AccessControlList").next().ok_or(Code::MalformedXml)?;
+        let grants = acl_element.all("Grant").map(parse_grant).collect::<Result<Vec<_>, _>>()?;
+        check_count(grants).map(Self::Grants)
     }
 
     /// Returns the ACL to store for a resource of `owner` in `bucket`, or `None` for the default
@@ -115,24 +115,24 @@ impl Wish {
     /// # Errors
     /// Returns `InvalidArgument` if a grantee does not exist, or `AccessDenied` if the ACL is
     /// public and the bucket blocks public ACLs.
-    pub(crate) fn list(
+    pub(crate) fn resolve(
         &self,
         owner: &OwnerId,
         bucket: &BucketRecord,
         directory: &Registry,
     ) -> Result<Option<Acl>, S3Error> {
-        let list = match self {
-            Self::Nothing => None,
+        let acl = match self {
+            Self::Unspecified => None,
             Self::Canned(canned) => canned.list(owner, &bucket.owner),
-            Self::Listed(grants) => {
+            Self::Grants(grants) => {
                 check_grantees(grants, &[owner, &bucket.owner], directory)?;
                 Some(Acl(grants.clone()))
             }
         };
         let blocked = bucket.settings.blocked().block_public_acls;
-        match &list {
-            Some(list) if blocked && list.is_public() => Err(Code::AccessDenied.into()),
-            _ => Ok(list),
+        match &acl {
+            Some(acl) if blocked && acl.is_public() => Err(Code::AccessDenied.into()),
+            _ => Ok(acl),
         }
     }
 }
@@ -161,17 +161,17 @@ pub(crate) fn check_grantees(
 ///
 /// # Errors
 /// Returns `AccessControlListNotSupported` if the bucket has ACLs disabled, or an error from
-/// [`Wish::list`].
-pub(crate) fn of_new_object(
-    wish: &Wish,
+/// [`RequestedAcl::list`].
+pub(crate) fn new_object_owner_and_acl(
+    requested: &RequestedAcl,
     bucket: &BucketRecord,
     writer: OwnerId,
     directory: &Registry,
 ) -> Result<(Option<OwnerId>, Option<Acl>), S3Error> {
-    let for_bucket_owner = *wish == Wish::Canned(CannedAcl::BucketOwnerFullControl);
+    let for_bucket_owner = *requested == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl);
     let owner = match bucket.settings.ownership {
         Some(Ownership::BucketOwnerEnforced) => {
-            return match for_bucket_owner || *wish == Wish::Nothing {
+            return match for_bucket_owner || *requested == RequestedAcl::Unspecified {
                 true => Ok((None, None)),
                 false => Err(Code::AclNotSupported.into()),
             };
@@ -179,8 +179,8 @@ pub(crate) fn of_new_object(
         Some(Ownership::BucketOwnerPreferred) if for_bucket_owner => bucket.owner.clone(),
         Some(Ownership::BucketOwnerPreferred | Ownership::ObjectWriter) | None => writer,
     };
-    let list = wish.list(&owner, bucket, directory)?;
-    Ok((Some(owner).filter(|owner| *owner != bucket.owner), list))
+    let acl = requested.resolve(&owner, bucket, directory)?;
+    Ok((Some(owner).filter(|owner| *owner != bucket.owner), acl))
 }
 
 fn check_count(grants: Vec<Grant>) -> Result<Vec<Grant>, S3Error> {
@@ -192,27 +192,27 @@ fn check_count(grants: Vec<Grant>) -> Result<Vec<Grant>, S3Error> {
 }
 
 /// Parses a grantee of the form `id="…"`, `uri="…"` or `emailAddress="…"`. The quotes are optional.
-fn grantee_of_header(name: &str, text: &str) -> Result<Grantee, S3Error> {
-    let wrong = || S3Error::argument(name, text, "Argument format not recognized");
-    let (kind, value) = text.split_once('=').ok_or_else(wrong)?;
+fn parse_grantee(name: &str, text: &str) -> Result<Grantee, S3Error> {
+    let invalid = || S3Error::argument(name, text, "Argument format not recognized");
+    let (kind, value) = text.split_once('=').ok_or_else(invalid)?;
     let value = value.trim().trim_matches('"');
     match kind.trim() {
         "id" if !value.is_empty() => Ok(Grantee::User(OwnerId(value.to_owned()))),
         "uri" => group(value),
         kind if kind.eq_ignore_ascii_case("emailAddress") => Err(Code::UnresolvableEmail.into()),
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
 fn group(uri: &str) -> Result<Grantee, S3Error> {
     match uri {
-        EVERYBODY => Ok(Grantee::Everybody),
-        ANYBODY_SIGNED => Ok(Grantee::AnybodySigned),
+        ALL_USERS_URI => Ok(Grantee::Everybody),
+        AUTHENTICATED_USERS_URI => Ok(Grantee::AnybodySigned),
         other => Err(S3Error::argument("Group/URI", other, "Invalid group uri")),
     }
 }
 
-fn grant_of_element(grant: &Element) -> Result<Grant, S3Error> {
+fn parse_grant(grant: &Element) -> Result<Grant, S3Error> {
     let grantee = grant.all("Grantee").next().ok_or(Code::MalformedXml)?;
     let child = |name| grantee.child(name).map(str::trim);
     let grantee = match (child("ID"), child("URI"), child("EmailAddress")) {
@@ -229,17 +229,17 @@ fn grant_of_element(grant: &Element) -> Result<Grant, S3Error> {
 
 /// Renders an `AccessControlPolicy` document. Without an ACL, it shows full control for the owner
 /// only.
-pub(crate) fn document(owner: &OwnerId, list: Option<&Acl>, directory: &Registry) -> Xml {
+pub(crate) fn document(owner: &OwnerId, acl: Option<&Acl>, directory: &Registry) -> Xml {
     let mut xml = Xml::document("AccessControlPolicy");
     owner_element(&mut xml, "Owner", owner, directory);
     xml.open("AccessControlList");
-    let alone = Acl::of_owner_alone(owner);
-    for (grantee, permission) in &list.unwrap_or(&alone).0 {
+    let private = Acl::of_owner_alone(owner);
+    for (grantee, permission) in &acl.unwrap_or(&private).0 {
         xml.open("Grant");
         match grantee {
-            Grantee::User(id) => name_owner(xml.open_grantee("CanonicalUser"), id, directory),
-            Grantee::Everybody => name_group(&mut xml, EVERYBODY),
-            Grantee::AnybodySigned => name_group(&mut xml, ANYBODY_SIGNED),
+            Grantee::User(id) => write_owner(xml.open_grantee("CanonicalUser"), id, directory),
+            Grantee::Everybody => write_group(&mut xml, ALL_USERS_URI),
+            Grantee::AnybodySigned => write_group(&mut xml, AUTHENTICATED_USERS_URI),
         }
         xml.close();
         let name = Permission::ALL.into_iter().find(|(_, other)| other == permission);
@@ -257,17 +257,17 @@ pub(crate) fn owner_element(
     directory: &Registry,
 ) {
     xml.open(element);
-    name_owner(xml, owner, directory);
+    write_owner(xml, owner, directory);
     xml.close();
 }
 
-fn name_group(xml: &mut Xml, uri: &str) {
+fn write_group(xml: &mut Xml, uri: &str) {
     xml.open_grantee("Group").text("URI", uri);
 }
 
 /// Writes the owner's ID and display name. If the owner no longer has a credential, the ID is also
 /// the display name.
-fn name_owner(xml: &mut Xml, owner: &OwnerId, directory: &Registry) {
+fn write_owner(xml: &mut Xml, owner: &OwnerId, directory: &Registry) {
     let credential = directory.credential_of(owner);
     let name = credential.as_ref().map_or(&owner.0, |credential| &credential.name);
     xml.text("ID", &owner.0).text("DisplayName", name);
@@ -277,22 +277,23 @@ fn name_owner(xml: &mut Xml, owner: &OwnerId, directory: &Registry) {
 mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue};
 
-    use super::{CannedAcl, Grantee, OwnerId, Permission, Wish};
+    use super::{CannedAcl, Grantee, OwnerId, Permission, RequestedAcl};
 
-    fn wish(headers: &[(&'static str, &str)]) -> Result<Wish, &'static str> {
+    fn requested(headers: &[(&'static str, &str)]) -> Result<RequestedAcl, &'static str> {
         let pair = |(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap())
         };
         let headers: HeaderMap = headers.iter().map(pair).collect();
-        Wish::of_headers(&headers).map_err(|error| error.code.text())
+        RequestedAcl::from_headers(&headers).map_err(|error| error.code.text())
     }
 
-    fn document(grants: &str) -> Result<Wish, &'static str> {
+    fn document(grants: &str) -> Result<RequestedAcl, &'static str> {
         let text = format!(
             "<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList>{grants}\
              </AccessControlList></AccessControlPolicy>"
         );
-        Wish::of_document(text.as_bytes(), &OwnerId("me".into())).map_err(|error| error.code.text())
+        RequestedAcl::from_document(text.as_bytes(), &OwnerId("me".into()))
+            .map_err(|error| error.code.text())
     }
 
     fn user(id: &str) -> Grantee {
@@ -300,21 +301,24 @@ mod tests {
     }
 
     #[test]
-    fn headers_grant_to_many_at_once_with_quotes_or_without() {
+    fn a_grant_header_accepts_several_quoted_or_unquoted_grantees() {
         let given = [("x-amz-grant-read", "id=\"a\", id=b"), ("x-amz-grant-full-control", "id=c")];
 
-        let wanted = vec![
+        let expected = vec![
             (user("a"), Permission::Read),
             (user("b"), Permission::Read),
             (user("c"), Permission::FullControl),
         ];
-        assert_eq!(wish(&given), Ok(Wish::Listed(wanted)));
-        assert_eq!(wish(&[("x-amz-acl", "public-read")]), Ok(Wish::Canned(CannedAcl::PublicRead)));
-        assert_eq!(wish(&[]), Ok(Wish::Nothing));
+        assert_eq!(requested(&given), Ok(RequestedAcl::Grants(expected)));
+        assert_eq!(
+            requested(&[("x-amz-acl", "public-read")]),
+            Ok(RequestedAcl::Canned(CannedAcl::PublicRead))
+        );
+        assert_eq!(requested(&[]), Ok(RequestedAcl::Unspecified));
     }
 
     #[test]
-    fn headers_that_are_not_understood_are_refused() {
+    fn invalid_acl_headers_are_rejected() {
         for (given, code) in [
             (&[("x-amz-acl", "Public-Read")][..], "InvalidArgument"),
             (&[("x-amz-acl", "log-delivery-write")], "NotImplemented"),
@@ -326,28 +330,28 @@ mod tests {
                 "UnresolvableGrantByEmailAddress",
             ),
         ] {
-            assert_eq!(wish(given), Err(code), "{given:?}");
+            assert_eq!(requested(given), Err(code), "{given:?}");
         }
     }
 
     #[test]
-    fn documents_name_a_grantee_in_one_way_and_a_permission() {
+    fn a_grant_needs_one_grantee_and_a_valid_permission() {
         let grant = |grantee: &str, permission: &str| {
             document(&format!(
                 "<Grant><Grantee>{grantee}</Grantee><Permission>{permission}</Permission></Grant>"
             ))
         };
 
-        let wanted = Wish::Listed(vec![(user("a"), Permission::WriteAcp)]);
-        assert_eq!(grant("<ID>a</ID><DisplayName>x</DisplayName>", "WRITE_ACP"), Ok(wanted));
-        assert_eq!(document(""), Ok(Wish::Listed(Vec::new())));
+        let expected = RequestedAcl::Grants(vec![(user("a"), Permission::WriteAcp)]);
+        assert_eq!(grant("<ID>a</ID><DisplayName>x</DisplayName>", "WRITE_ACP"), Ok(expected));
+        assert_eq!(document(""), Ok(RequestedAcl::Grants(Vec::new())));
         assert_eq!(grant("<ID>a</ID>", "EVERYTHING"), Err("MalformedXML"));
         assert_eq!(grant("<ID>a</ID><URI>b</URI>", "READ"), Err("MalformedXML"));
         assert_eq!(grant("<URI>b</URI>", "READ"), Err("InvalidArgument"));
         let mail = grant("<EmailAddress>a@example.org</EmailAddress>", "READ");
         assert_eq!(mail, Err("UnresolvableGrantByEmailAddress"));
         let stolen = document("").and(
-            Wish::of_document(
+            RequestedAcl::from_document(
                 b"<AccessControlPolicy><Owner><ID>me</ID></Owner></AccessControlPolicy>",
                 &OwnerId("you".into()),
             )

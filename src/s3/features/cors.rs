@@ -13,29 +13,32 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
 /// The header that names the method of the actual request.
-const ASKED_METHOD: &str = "access-control-request-method";
+const REQUEST_METHOD_HEADER: &str = "access-control-request-method";
 /// The header that lists the headers of the actual request.
-const ASKED_HEADERS: &str = "access-control-request-headers";
+const REQUEST_HEADERS_HEADER: &str = "access-control-request-headers";
 
 /// The origin, method and headers of a cross-origin request or its preflight.
 #[derive(Clone, Debug)]
-pub(crate) struct Visit {
+pub(crate) struct CrossOriginRequest {
     bucket: String,
     origin: String,
     method: String,
     headers: Vec<String>,
 }
 
-impl Visit {
+impl CrossOriginRequest {
     /// Extracts the CORS attributes of `request`. Returns `None` if it has no bucket or no `Origin`
     /// header.
-    pub(crate) fn of(request: &Request) -> Option<Self> {
-        let asked = request.header(ASKED_HEADERS).filter(|_| is_preflight(request));
-        let headers = asked.unwrap_or_default().split(',').map(str::trim);
+    pub(crate) fn from_request(request: &Request) -> Option<Self> {
+        let requested = request.header(REQUEST_HEADERS_HEADER).filter(|_| is_preflight(request));
+        let headers = requested.unwrap_or_default().split(',').map(str::trim);
         Some(Self {
             bucket: request.bucket.clone()?,
             origin: request.header("origin")?.to_owned(),
-            method: request.header(ASKED_METHOD).unwrap_or(request.method.as_str()).to_owned(),
+            method: request
+                .header(REQUEST_METHOD_HEADER)
+                .unwrap_or(request.method.as_str())
+                .to_owned(),
             headers: headers.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
         })
     }
@@ -47,23 +50,23 @@ impl Visit {
         rules.iter().find(|rule| rule.allows(&question))
     }
 
-    fn describe(&self, rule: &CorsRule, reply: &mut Reply) {
-        let mut say = |name: &str, value: &str| reply::set(reply, name, value);
+    fn write_headers(&self, rule: &CorsRule, reply: &mut Reply) {
+        let mut set = |name: &str, value: &str| reply::set(reply, name, value);
         if rule.is_for_all() {
-            say("access-control-allow-origin", "*");
+            set("access-control-allow-origin", "*");
         } else {
-            say("access-control-allow-origin", &self.origin);
-            say("access-control-allow-credentials", "true");
+            set("access-control-allow-origin", &self.origin);
+            set("access-control-allow-credentials", "true");
         }
-        say("access-control-allow-methods", &rule.methods.join(", "));
+        set("access-control-allow-methods", &rule.methods.join(", "));
         if !self.headers.is_empty() {
-            say("access-control-allow-headers", &self.headers.join(", ").to_ascii_lowercase());
+            set("access-control-allow-headers", &self.headers.join(", ").to_ascii_lowercase());
         }
         if !rule.exposed.is_empty() {
-            say("access-control-expose-headers", &rule.exposed.join(", "));
+            set("access-control-expose-headers", &rule.exposed.join(", "));
         }
         if let Some(seconds) = rule.max_age {
-            say("access-control-max-age", &seconds.to_string());
+            set("access-control-max-age", &seconds.to_string());
         }
     }
 }
@@ -73,14 +76,20 @@ impl Visit {
 /// If the bucket has any rules, `Vary` is set even for same-origin requests (Fetch Standard, "CORS
 /// protocol and HTTP caches"). Otherwise, a browser could reuse the response cached for an `<img>`
 /// element for a script, which would then be unable to read it.
-pub(crate) fn greet(rules: &[CorsRule], visit: Option<&Visit>, reply: &mut Reply) {
+pub(crate) fn add_headers(
+    rules: &[CorsRule],
+    cors_request: Option<&CrossOriginRequest>,
+    reply: &mut Reply,
+) {
     if rules.is_empty() {
         return;
     }
-    let by = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
-    reply::set(reply, "vary", by);
-    if let Some((visit, rule)) = visit.and_then(|visit| Some((visit, visit.rule(rules)?))) {
-        visit.describe(rule, reply);
+    let vary = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
+    reply::set(reply, "vary", vary);
+    if let Some((cors_request, rule)) =
+        cors_request.and_then(|cors_request| Some((cors_request, cors_request.rule(rules)?)))
+    {
+        cors_request.write_headers(rule, reply);
     }
 }
 
@@ -89,7 +98,7 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
     request.method == Method::OPTIONS
 }
 
-/// Responds to a preflight request. [`greet`] adds the CORS headers afterwards, as it does for
+/// Responds to a preflight request. [`add_headers`] adds the CORS headers afterwards, as it does for
 /// every response.
 ///
 /// # Errors
@@ -101,12 +110,12 @@ pub(crate) fn preflight(directory: &Registry, request: &Request) -> Result<Reply
         let message = "Insufficient information. Origin request header needed.";
         return Err(insufficient(message));
     }
-    if !request.headers.contains_key(ASKED_METHOD) {
+    if !request.headers.contains_key(REQUEST_METHOD_HEADER) {
         return Err(insufficient("Invalid Access-Control-Request-Method: null"));
     }
-    let visit = Visit::of(request).ok_or(Code::AccessForbidden)?;
-    let bucket = directory.bucket(&visit.bucket).ok_or(Code::NoSuchBucket)?;
-    match (&bucket.settings.cors[..], visit.rule(&bucket.settings.cors)) {
+    let cors_request = CrossOriginRequest::from_request(request).ok_or(Code::AccessForbidden)?;
+    let bucket = directory.bucket(&cors_request.bucket).ok_or(Code::NoSuchBucket)?;
+    match (&bucket.settings.cors[..], cors_request.rule(&bucket.settings.cors)) {
         (_, Some(_)) => Ok(reply::empty(StatusCode::OK)),
         ([], None) => Err(Code::AccessForbidden.into()),
         (_, None) => {

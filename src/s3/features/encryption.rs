@@ -28,25 +28,25 @@ pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
 pub(crate) const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 
 /// The value of [`METHOD`] for SSE-S3, which uses the cluster key.
-pub(crate) const OWN_KEY: &str = "AES256";
+pub(crate) const SSE_S3: &str = "AES256";
 /// The value of [`METHOD`] for SSE-KMS, which uses a named key.
-pub(crate) const NAMED_KEY: &str = "aws:kms";
+pub(crate) const SSE_KMS: &str = "aws:kms";
 
 /// The names of the three headers that carry a customer-provided (SSE-C) key.
-pub(crate) struct ClientsKey {
+pub(crate) struct CustomerKeyHeaders {
     algorithm: &'static str,
     key: &'static str,
     md5: &'static str,
 }
 
 /// The SSE-C headers for the target object.
-pub(crate) const OF_OBJECT: ClientsKey = ClientsKey {
+pub(crate) const OBJECT_KEY_HEADERS: CustomerKeyHeaders = CustomerKeyHeaders {
     algorithm: CUSTOMER_ALGORITHM,
     key: "x-amz-server-side-encryption-customer-key",
     md5: "x-amz-server-side-encryption-customer-key-md5",
 };
 /// The SSE-C headers for the source of a copy.
-pub(crate) const OF_SOURCE: ClientsKey = ClientsKey {
+pub(crate) const SOURCE_KEY_HEADERS: CustomerKeyHeaders = CustomerKeyHeaders {
     algorithm: "x-amz-copy-source-server-side-encryption-customer-algorithm",
     key: "x-amz-copy-source-server-side-encryption-customer-key",
     md5: "x-amz-copy-source-server-side-encryption-customer-key-md5",
@@ -54,34 +54,34 @@ pub(crate) const OF_SOURCE: ClientsKey = ClientsKey {
 
 /// Returns whether the value of `header` is secret and must not appear in errors.
 pub(crate) fn is_secret(header: &str) -> bool {
-    header == OF_OBJECT.key || header == OF_SOURCE.key
+    header == OBJECT_KEY_HEADERS.key || header == SOURCE_KEY_HEADERS.key
 }
 
-impl ClientsKey {
+impl CustomerKeyHeaders {
     /// Parses the customer-provided key of `request`, if it has one.
     ///
     /// # Errors
     /// Returns `InvalidArgument` if a header is missing or invalid, or
     /// `InvalidEncryptionAlgorithmError` for an algorithm other than AES256.
-    pub(crate) fn of(&self, request: &Request) -> Result<Option<WrappingKey>, S3Error> {
+    pub(crate) fn parse(&self, request: &Request) -> Result<Option<WrappingKey>, S3Error> {
         let given = [self.algorithm, self.key, self.md5].map(|name| request.header(name));
-        let wrong = |name: &str, message: &'static str| Err(S3Error::argument(name, "", message));
+        let invalid = |name: &str, message: &'static str| Err(S3Error::argument(name, "", message));
         let [algorithm, key, md5] = match given {
             [None, None, None] => return Ok(None),
             [None, _, _] => {
                 let message = "Requests specifying Server Side Encryption with Customer provided \
                                keys must provide a valid encryption algorithm.";
-                return wrong(self.algorithm, message);
+                return invalid(self.algorithm, message);
             }
             [_, None, _] => {
                 let message = "Requests specifying Server Side Encryption with Customer provided \
                                keys must provide an appropriate secret key.";
-                return wrong(self.key, message);
+                return invalid(self.key, message);
             }
             [_, _, None] => {
                 let message = "Requests specifying Server Side Encryption with Customer provided \
                                keys must provide the client calculated MD5 of the secret key.";
-                return wrong(self.md5, message);
+                return invalid(self.md5, message);
             }
             [Some(algorithm), Some(key), Some(md5)] => [algorithm, key, md5],
         };
@@ -92,17 +92,17 @@ impl ClientsKey {
         }
         let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
         let Some(key) = key else {
-            return wrong(self.key, "The secret key was invalid for the specified algorithm.");
+            return invalid(self.key, "The secret key was invalid for the specified algorithm.");
         };
         if STANDARD.decode(md5).ok().as_deref() != Some(&Md5::of(&key)[..]) {
             let message = "The calculated MD5 hash of the key did not match the hash that was \
                            provided.";
-            return wrong(self.md5, message);
+            return invalid(self.md5, message);
         }
         Ok(Some(WrappingKey::new(key)))
     }
 
-    fn is_in(&self, request: &Request) -> Option<&'static str> {
+    fn first_present(&self, request: &Request) -> Option<&'static str> {
         [self.algorithm, self.key, self.md5].into_iter().find(|name| request.header(name).is_some())
     }
 }
@@ -111,14 +111,14 @@ impl ClientsKey {
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the headers are invalid or conflict.
-fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
+fn requested_encryption(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     let (method, key_id) = (request.header(METHOD), request.header(KEY_ID));
-    if request.headers.contains_key(CONTEXT) && method != Some(NAMED_KEY) {
+    if request.headers.contains_key(CONTEXT) && method != Some(SSE_KMS) {
         let message =
             "An encryption context requires the header x-amz-server-side-encryption: aws:kms";
         return Err(S3Error::argument(CONTEXT, "", message));
     }
-    if let Some(key) = OF_OBJECT.of(request)? {
+    if let Some(key) = OBJECT_KEY_HEADERS.parse(request)? {
         return match method.map(|method| (METHOD, method)).or(key_id.map(|id| (KEY_ID, id))) {
             None => Ok(Some(NewEncryption::Client(key))),
             Some((name, value)) => {
@@ -130,10 +130,10 @@ fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     }
     match (method, key_id) {
         (None, None) => Ok(None),
-        (Some(NAMED_KEY), None) => Ok(Some(NewEncryption::Named(None))),
-        (Some(NAMED_KEY), Some(id)) => Ok(Some(NewEncryption::Named(kms::key_for_write(id)?))),
-        (Some(OWN_KEY), None) => Ok(Some(NewEncryption::Cluster)),
-        (Some(OWN_KEY) | None, Some(id)) => {
+        (Some(SSE_KMS), None) => Ok(Some(NewEncryption::Named(None))),
+        (Some(SSE_KMS), Some(id)) => Ok(Some(NewEncryption::Named(kms::key_for_write(id)?))),
+        (Some(SSE_S3), None) => Ok(Some(NewEncryption::Cluster)),
+        (Some(SSE_S3) | None, Some(id)) => {
             let message = "Server Side Encryption with AWS KMS managed key requires HTTP header \
                            x-amz-server-side-encryption : aws:kms";
             Err(S3Error::argument(KEY_ID, id, message))
@@ -149,22 +149,25 @@ fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
 /// request headers or the bucket default.
 ///
 /// # Errors
-/// Returns the same errors as [`default_of`].
+/// Returns the same errors as [`bucket_default`].
 pub(crate) fn may_change(call: &Call) -> Result<bool, S3Error> {
     let request = &call.request;
-    let has_customer_key = OF_OBJECT.is_in(request).or(OF_SOURCE.is_in(request)).is_some();
-    Ok(request.header(METHOD).is_some() || has_customer_key || default_of(call)?.is_some())
+    let has_customer_key = OBJECT_KEY_HEADERS
+        .first_present(request)
+        .or(SOURCE_KEY_HEADERS.first_present(request))
+        .is_some();
+    Ok(request.header(METHOD).is_some() || has_customer_key || bucket_default(call)?.is_some())
 }
 
 /// Returns the default encryption of the target bucket, falling back to the cluster-wide default.
 ///
 /// # Errors
 /// Returns `AccessDenied` if no bucket was authorized.
-pub(crate) fn default_of(call: &Call) -> Result<Option<DefaultEncryption>, S3Error> {
+pub(crate) fn bucket_default(call: &Call) -> Result<Option<DefaultEncryption>, S3Error> {
     let own = call.bucket()?.settings.encryption.clone();
-    let of_cluster =
+    let cluster_default =
         || DefaultEncryption { under: DefaultKey::Cluster, bucket_key: false, blocked: None };
-    Ok(own.or_else(|| call.directory().encrypts_all().then(of_cluster)))
+    Ok(own.or_else(|| call.directory().encrypts_all().then(cluster_default)))
 }
 
 /// Creates the encryption for a new object, from the request headers or otherwise from the bucket
@@ -173,8 +176,11 @@ pub(crate) fn default_of(call: &Call) -> Result<Option<DefaultEncryption>, S3Err
 /// # Errors
 /// Returns `InvalidArgument`, `KMS.NotFoundException`, `AccessDenied` if the bucket blocks the
 /// method, or a catalog error.
-pub(crate) async fn new(call: &Call, key: &Key) -> Result<Option<Box<Encryption>>, S3Error> {
-    of_copy(call, key, None).await
+pub(crate) async fn for_new_object(
+    call: &Call,
+    key: &Key,
+) -> Result<Option<Box<Encryption>>, S3Error> {
+    for_copy(call, key, None).await
 }
 
 /// Works like [`new`] for a copy whose source has the encryption `source`. A copy of an encrypted
@@ -182,17 +188,17 @@ pub(crate) async fn new(call: &Call, key: &Key) -> Result<Option<Box<Encryption>
 ///
 /// # Errors
 /// Returns the same errors as [`new`].
-pub(crate) async fn of_copy(
+pub(crate) async fn for_copy(
     call: &Call,
     key: &Key,
     source: Option<&Encryption>,
 ) -> Result<Option<Box<Encryption>>, S3Error> {
-    let Some((wanted, attributes)) = choose(call, source)? else { return Ok(None) };
-    if matches!(wanted, NewEncryption::Client(_)) {
+    let Some((requested, attributes)) = choose(call, source)? else { return Ok(None) };
+    if matches!(requested, NewEncryption::Client(_)) {
         check_customer_keys_allowed(call)?;
     }
-    let mut encryption = call.catalog().new_encryption(call.bucket()?, key, &wanted).await?;
-    if matches!(wanted, NewEncryption::Named(_)) {
+    let mut encryption = call.catalog().new_encryption(call.bucket()?, key, &requested).await?;
+    if matches!(requested, NewEncryption::Named(_)) {
         encryption = encryption.with_kms_attributes(attributes)?;
     }
     Ok(Some(Box::new(encryption)))
@@ -212,28 +218,29 @@ fn choose(
     if rule.is_some_and(|rule| rule.bucket_key) {
         attributes.bucket_key.get_or_insert(true);
     }
-    let own_key = source.and_then(kms_key).filter(|_| call.access.is_onto_itself());
-    let wanted = match (asked(&call.request)?, rule.map(|rule| &rule.under), own_key) {
-        (Some(wanted), _, _) => wanted,
-        (None, Some(DefaultKey::Cluster), _) => NewEncryption::Cluster,
-        (None, Some(DefaultKey::Named(id)), _) => {
-            attributes.key_id.clone_from(id);
-            NewEncryption::Named(id.as_deref().map(kms::key_for_write).transpose()?.flatten())
-        }
-        (None, None, Some(name)) => {
-            // As in AWS, the encryption context of the source is not copied.
-            if let Some(before) = source.and_then(Encryption::kms_attributes) {
-                attributes.key_id.clone_from(&before.key_id);
-                attributes.bucket_key = attributes.bucket_key.or(before.bucket_key);
+    let existing_key = source.and_then(kms_key).filter(|_| call.access.is_self_copy());
+    let requested =
+        match (requested_encryption(&call.request)?, rule.map(|rule| &rule.under), existing_key) {
+            (Some(requested), _, _) => requested,
+            (None, Some(DefaultKey::Cluster), _) => NewEncryption::Cluster,
+            (None, Some(DefaultKey::Named(id)), _) => {
+                attributes.key_id.clone_from(id);
+                NewEncryption::Named(id.as_deref().map(kms::key_for_write).transpose()?.flatten())
             }
-            NewEncryption::Named(Some(name.clone()))
-        }
-        (None, None, None) if source.is_some() || call.directory().encrypts_all() => {
-            NewEncryption::Cluster
-        }
-        (None, None, None) => return Ok(None),
-    };
-    Ok(Some((wanted, attributes)))
+            (None, None, Some(name)) => {
+                // As in AWS, the encryption context of the source is not copied.
+                if let Some(before) = source.and_then(Encryption::kms_attributes) {
+                    attributes.key_id.clone_from(&before.key_id);
+                    attributes.bucket_key = attributes.bucket_key.or(before.bucket_key);
+                }
+                NewEncryption::Named(Some(name.clone()))
+            }
+            (None, None, None) if source.is_some() || call.directory().encrypts_all() => {
+                NewEncryption::Cluster
+            }
+            (None, None, None) => return Ok(None),
+        };
+    Ok(Some((requested, attributes)))
 }
 
 /// Returns the name of the key if the encryption is SSE-KMS.
@@ -280,8 +287,8 @@ pub(crate) fn check_repeated(
     let stored = upload.and_then(Encryption::kms_attributes).cloned().unwrap_or_default();
     let stored_key = upload.and_then(kms_key);
     let stored_method = upload.and_then(|upload| match upload.kept_by {
-        MasterKeyRef::Cluster { .. } => Some(OWN_KEY),
-        MasterKeyRef::Named { .. } | MasterKeyRef::Outer { .. } => Some(NAMED_KEY),
+        MasterKeyRef::Cluster { .. } => Some(SSE_S3),
+        MasterKeyRef::Named { .. } | MasterKeyRef::Outer { .. } => Some(SSE_KMS),
         MasterKeyRef::Client => None,
     });
     let pairs = |context: Option<&str>| {
@@ -316,26 +323,26 @@ pub(crate) fn check_repeated(
 /// # Errors
 /// Returns `InvalidRequest` if the customer-provided key is missing, wrong, or sent for an object
 /// that does not use SSE-C.
-pub(crate) async fn open(
+pub(crate) async fn unwrap_key(
     call: &Call,
     (permit, key): (&Permit, &Key),
     encryption: &mut Option<Box<Encryption>>,
-    clients: &ClientsKey,
+    customer_key: &CustomerKeyHeaders,
 ) -> Result<(), S3Error> {
-    let clients = clients.of(&call.request)?;
-    let bucket = permit.bucket_to_search();
-    Ok(call.catalog().open_key(bucket, key, encryption, clients.as_ref()).await?)
+    let customer_key = customer_key.parse(&call.request)?;
+    let bucket = permit.bucket_for_lookup();
+    Ok(call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()).await?)
 }
 
 /// Returns the request headers that select this encryption, excluding any customer-provided key.
 pub(crate) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
     match &encryption.kept_by {
-        MasterKeyRef::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
+        MasterKeyRef::Cluster { .. } => vec![(METHOD, SSE_S3.to_owned())],
         MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => {
             let id = encryption.kms_attributes().and_then(|kms| kms.key_id.clone());
-            vec![(METHOD, NAMED_KEY.to_owned()), (KEY_ID, id.unwrap_or_else(|| name.to_string()))]
+            vec![(METHOD, SSE_KMS.to_owned()), (KEY_ID, id.unwrap_or_else(|| name.to_string()))]
         }
-        MasterKeyRef::Client => vec![(CUSTOMER_ALGORITHM, OWN_KEY.to_owned())],
+        MasterKeyRef::Client => vec![(CUSTOMER_ALGORITHM, SSE_S3.to_owned())],
     }
 }
 
@@ -346,7 +353,7 @@ pub(crate) fn headers(
 ) -> Vec<(&'static str, String)> {
     let Some(encryption) = encryption else { return Vec::new() };
     if encryption.kept_by == MasterKeyRef::Client {
-        let given = [OF_OBJECT.algorithm, OF_OBJECT.md5].into_iter();
+        let given = [OBJECT_KEY_HEADERS.algorithm, OBJECT_KEY_HEADERS.md5].into_iter();
         return given.filter_map(|name| Some((name, request.header(name)?.to_owned()))).collect();
     }
     let mut headers = selecting_headers(encryption);
@@ -361,7 +368,7 @@ pub(crate) fn headers(
 }
 
 /// Adds the headers that describe the encryption of an object to `reply`.
-pub(crate) fn tell(reply: &mut Reply, encryption: Option<&Encryption>, request: &Request) {
+pub(crate) fn add_headers(reply: &mut Reply, encryption: Option<&Encryption>, request: &Request) {
     for (name, value) in headers(encryption, request) {
         reply::set(reply, name, &value);
     }
@@ -371,14 +378,23 @@ pub(crate) fn tell(reply: &mut Reply, encryption: Option<&Encryption>, request: 
 ///
 /// # Errors
 /// Returns `InvalidArgument` with the name of the header.
-pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<(), S3Error> {
-    let makes = operation.writes_object();
+pub(crate) fn reject_unused_headers(
+    operation: &Operation,
+    request: &Request,
+) -> Result<(), S3Error> {
+    let creates_object = operation.writes_object();
     let repeats = matches!(operation, Operation::CompleteMultipartUpload(_));
-    let of_new = [METHOD, KEY_ID, BUCKET_KEY, CONTEXT].into_iter().filter(|_| !makes && !repeats);
-    let of_new = of_new.into_iter().find(|name| request.headers.contains_key(*name));
-    let of_object = || OF_OBJECT.is_in(request).filter(|_| !makes && !operation.needs_object_key());
-    let of_source = || OF_SOURCE.is_in(request).filter(|_| operation.copy_source().is_none());
-    match of_new.or_else(of_object).or_else(of_source) {
+    let write_header =
+        [METHOD, KEY_ID, BUCKET_KEY, CONTEXT].into_iter().filter(|_| !creates_object && !repeats);
+    let write_header = write_header.into_iter().find(|name| request.headers.contains_key(*name));
+    let object_key_header = || {
+        OBJECT_KEY_HEADERS
+            .first_present(request)
+            .filter(|_| !creates_object && !operation.needs_object_key())
+    };
+    let source_key_header =
+        || SOURCE_KEY_HEADERS.first_present(request).filter(|_| operation.copy_source().is_none());
+    match write_header.or_else(object_key_header).or_else(source_key_header) {
         None => Ok(()),
         Some(name) => {
             let message = format!("{name} header is not supported for this operation.");
@@ -436,7 +452,7 @@ impl From<EncryptionError> for S3Error {
 mod tests {
     use http::Request as HttpRequest;
 
-    use super::{NewEncryption, OF_OBJECT, asked};
+    use super::{NewEncryption, OBJECT_KEY_HEADERS, requested_encryption};
     use crate::s3::request::Request;
 
     const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
@@ -449,27 +465,38 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_key_comes_whole_and_with_its_md5() {
-        let all = [(OF_OBJECT.algorithm, "AES256"), (OF_OBJECT.key, KEY), (OF_OBJECT.md5, MD5)];
+    fn a_customer_key_requires_all_three_valid_headers() {
+        let all = [
+            (OBJECT_KEY_HEADERS.algorithm, "AES256"),
+            (OBJECT_KEY_HEADERS.key, KEY),
+            (OBJECT_KEY_HEADERS.md5, MD5),
+        ];
 
-        assert!(matches!(asked(&request(&all)), Ok(Some(NewEncryption::Client(_)))));
+        assert!(matches!(requested_encryption(&request(&all)), Ok(Some(NewEncryption::Client(_)))));
         for missing in 0..3 {
             let mut some = all.to_vec();
             some.remove(missing);
-            assert_eq!(asked(&request(&some)).unwrap_err().code.text(), "InvalidArgument");
+            assert_eq!(
+                requested_encryption(&request(&some)).unwrap_err().code.text(),
+                "InvalidArgument"
+            );
         }
-        for (index, wrong) in [(0, "AES192"), (1, "c2hvcnQ="), (2, KEY)] {
+        for (index, invalid) in [(0, "AES192"), (1, "c2hvcnQ="), (2, KEY)] {
             let mut some = all;
-            some[index].1 = wrong;
-            let refused = asked(&request(&some)).unwrap_err();
-            assert!(!format!("{refused:?}").contains(KEY), "an error must not contain the key");
+            some[index].1 = invalid;
+            let error = requested_encryption(&request(&some)).unwrap_err();
+            assert!(!format!("{error:?}").contains(KEY), "an error must not contain the key");
         }
     }
 
     #[test]
-    fn methods_that_contradict_one_another_are_refused() {
+    fn conflicting_methods_are_rejected() {
         let (method, id) = (super::METHOD, super::KEY_ID);
-        let key = [(OF_OBJECT.algorithm, "AES256"), (OF_OBJECT.key, KEY), (OF_OBJECT.md5, MD5)];
+        let key = [
+            (OBJECT_KEY_HEADERS.algorithm, "AES256"),
+            (OBJECT_KEY_HEADERS.key, KEY),
+            (OBJECT_KEY_HEADERS.md5, MD5),
+        ];
         let with_key = [&key[..], &[(method, "AES256")]].concat();
 
         for headers in [
@@ -479,11 +506,12 @@ mod tests {
             &[(method, "aes:kms")],
             &[(method, "aws:kms:dsse")],
         ] {
-            let refused = asked(&request(headers)).unwrap_err();
-            assert_eq!(refused.code.text(), "InvalidArgument", "{headers:?}");
+            let error = requested_encryption(&request(headers)).unwrap_err();
+            assert_eq!(error.code.text(), "InvalidArgument", "{headers:?}");
         }
-        let named = asked(&request(&[(method, "aws:kms"), (id, "arn:aws:kms:eu:1:key/a")]));
+        let named =
+            requested_encryption(&request(&[(method, "aws:kms"), (id, "arn:aws:kms:eu:1:key/a")]));
         assert_eq!(named.unwrap(), Some(NewEncryption::Named(Some("a".parse().unwrap()))));
-        assert_eq!(asked(&request(&[])).unwrap(), None);
+        assert_eq!(requested_encryption(&request(&[])).unwrap(), None);
     }
 }

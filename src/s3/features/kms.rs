@@ -121,7 +121,7 @@ mod tests {
     use super::{STANDARD, context_pairs, key_name};
 
     #[test]
-    fn every_spelling_of_a_key_id_resolves_to_its_whole_name() {
+    fn every_form_of_a_key_id_resolves_to_the_key_name() {
         for (id, name) in [
             ("team", "team"),
             ("alias/team", "team"),

@@ -11,14 +11,14 @@ use crate::registry::settings::lifecycle::{
 use crate::registry::settings::{StorageClass, Tags};
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
 use super::tagging::{self, OBJECT_TAGS_MAX};
 
 /// Maximum number of rules. This limit and the next two match AWS.
 const RULES_MAX: usize = 1_000;
 const ID_CHARS_MAX: usize = 255;
-const KEPT_MAX: u32 = 100;
+const NEWER_VERSIONS_MAX: u32 = 100;
 
 fn malformed() -> S3Error {
     Code::MalformedXml.into()
@@ -28,48 +28,48 @@ fn invalid(message: impl Into<Cow<'static, str>>) -> S3Error {
     S3Error::with(Code::InvalidArgument, message)
 }
 
-const PREFIX: Shape = Shape::text("Prefix");
-const TAGS: Shape = tagging::TAG.list();
-const LARGER: Shape = Shape::text("ObjectSizeGreaterThan");
-const SMALLER: Shape = Shape::text("ObjectSizeLessThan");
-const FILTER: Shape = Shape::of(
+const PREFIX: Schema = Schema::text("Prefix");
+const TAGS: Schema = tagging::TAG.repeated();
+const LARGER: Schema = Schema::text("ObjectSizeGreaterThan");
+const SMALLER: Schema = Schema::text("ObjectSizeLessThan");
+const FILTER: Schema = Schema::of(
     "Filter",
-    &[Shape::of("And", &[PREFIX, TAGS, LARGER, SMALLER]), PREFIX, TAGS, LARGER, SMALLER],
+    &[Schema::of("And", &[PREFIX, TAGS, LARGER, SMALLER]), PREFIX, TAGS, LARGER, SMALLER],
 );
-const EXPIRATION: Shape = Shape::of(
+const EXPIRATION: Schema = Schema::of(
     "Expiration",
-    &[Shape::text("Days"), Shape::text("Date"), Shape::text("ExpiredObjectDeleteMarker")],
+    &[Schema::text("Days"), Schema::text("Date"), Schema::text("ExpiredObjectDeleteMarker")],
 );
-const RULE: Shape = Shape::of(
+const RULE: Schema = Schema::of(
     "Rule",
     &[
-        Shape::text("ID"),
-        Shape::text("Status"),
+        Schema::text("ID"),
+        Schema::text("Status"),
         PREFIX,
         FILTER,
         EXPIRATION,
-        Shape::of(
+        Schema::of(
             "NoncurrentVersionExpiration",
-            &[Shape::text("NoncurrentDays"), Shape::text("NewerNoncurrentVersions")],
+            &[Schema::text("NoncurrentDays"), Schema::text("NewerNoncurrentVersions")],
         ),
-        Shape::of("AbortIncompleteMultipartUpload", &[Shape::text("DaysAfterInitiation")]),
-        Shape::of(
+        Schema::of("AbortIncompleteMultipartUpload", &[Schema::text("DaysAfterInitiation")]),
+        Schema::of(
             "Transition",
-            &[Shape::text("Days"), Shape::text("Date"), Shape::text("StorageClass")],
+            &[Schema::text("Days"), Schema::text("Date"), Schema::text("StorageClass")],
         )
-        .list(),
-        Shape::of(
+        .repeated(),
+        Schema::of(
             "NoncurrentVersionTransition",
             &[
-                Shape::text("NoncurrentDays"),
-                Shape::text("NewerNoncurrentVersions"),
-                Shape::text("StorageClass"),
+                Schema::text("NoncurrentDays"),
+                Schema::text("NewerNoncurrentVersions"),
+                Schema::text("StorageClass"),
             ],
         )
-        .list(),
+        .repeated(),
     ],
 );
-const SHAPE: Shape = Shape::of("LifecycleConfiguration", &[RULE.list()]);
+const SHAPE: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
 
 /// Parses the rules of a `LifecycleConfiguration`. A rule without an ID gets an empty ID.
 ///
@@ -102,7 +102,7 @@ fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
                 let (prefix, is_bare) = (Some(child.text.clone()), true);
                 filter = Some(LifecycleFilter { prefix, is_bare, ..LifecycleFilter::default() });
             }
-            "Filter" if filter.is_none() => filter = Some(filter_of(child)?),
+            "Filter" if filter.is_none() => filter = Some(parse_filter(child)?),
             "Expiration" => (rule.expiration, rule.keeps_markers) = expiration(child)?,
             "NoncurrentVersionExpiration" => {
                 let message = "'NoncurrentDays' for NoncurrentVersionExpiration action must be a \
@@ -138,25 +138,25 @@ fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
 }
 
 fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
-    let refuse = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
+    let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
     if rule.id.chars().count() > ID_CHARS_MAX {
         return Err(invalid("ID length should not exceed allowed limit of 255"));
     }
     let expires = rule.expiration.is_some() || rule.keeps_markers;
     if !expires && rule.noncurrent.is_none() && rule.abort_uploads.is_none() && !rule.moves() {
-        return refuse("At least one action needs to be specified in a rule.");
+        return reject("At least one action needs to be specified in a rule.");
     }
     check_transitions(rule)?;
     let filter = &rule.filter;
     let by_object =
         !filter.tags.is_empty() || filter.larger_than.is_some() || filter.smaller_than.is_some();
     if by_object && rule.abort_uploads.is_some() {
-        return refuse(
+        return reject(
             "AbortIncompleteMultipartUpload cannot be specified with Tags or object sizes.",
         );
     }
     if by_object && rule.expiration == Some(Expiration::DeleteMarker) {
-        return refuse("ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes.");
+        return reject("ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes.");
     }
     Ok(())
 }
@@ -164,7 +164,7 @@ fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
 /// Checks that transitions have distinct storage classes, do not mix days with dates, and precede
 /// the expiration.
 fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
-    let refuse = |code, message: String| Err(S3Error::with(code, message));
+    let reject = |code, message: String| Err(S3Error::with(code, message));
     let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
     let current = rule.transitions.iter().map(|it| it.class);
     let noncurrent = rule.noncurrent_transitions.iter().map(|it| it.class);
@@ -176,19 +176,21 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
                 "'StorageClass' must be different for '{action}' actions in same 'Rule' with prefix \
                  '{prefix}'"
             );
-            return refuse(Code::InvalidRequest, message);
+            return reject(Code::InvalidRequest, message);
         }
     }
     for transition in &rule.transitions {
         let is_mixed = match (transition.after, rule.expiration) {
             (TransitionTime::Days(_), Some(Expiration::Date(_)))
             | (TransitionTime::Date(_), Some(Expiration::Days(_))) => true,
-            (TransitionTime::Days(moved), Some(Expiration::Days(over))) if over <= moved => {
+            (TransitionTime::Days(transition_time), Some(Expiration::Days(expiry)))
+                if expiry <= transition_time =>
+            {
                 let message = format!(
                     "'Days' in the Expiration action for prefix '{prefix}' must be greater than 'Days' in the \
                      Transition action"
                 );
-                return refuse(Code::InvalidArgument, message);
+                return reject(Code::InvalidArgument, message);
             }
             _ => false,
         };
@@ -199,17 +201,20 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
                 "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule \
                  for prefix '{prefix}'"
             );
-            return refuse(Code::InvalidRequest, message);
+            return reject(Code::InvalidRequest, message);
         }
     }
-    if let Some(over) = rule.noncurrent
-        && rule.noncurrent_transitions.iter().any(|moved| over.days <= moved.after.days)
+    if let Some(expiry) = rule.noncurrent
+        && rule
+            .noncurrent_transitions
+            .iter()
+            .any(|transition_time| expiry.days <= transition_time.after.days)
     {
         let message = format!(
             "'NoncurrentDays' in the NoncurrentVersionExpiration action for prefix '{prefix}' must be \
              greater than 'NoncurrentDays' in the NoncurrentVersionTransition action"
         );
-        return refuse(Code::InvalidArgument, message);
+        return reject(Code::InvalidArgument, message);
     }
     Ok(())
 }
@@ -217,7 +222,7 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
 /// Parses a `Filter`, which has no criteria, one criterion, or several inside an `And`. AWS
 /// requires the `And`, but other stores accept several criteria without it, so this parser does
 /// too. All criteria must match in either form.
-fn filter_of(element: &Element) -> Result<LifecycleFilter, S3Error> {
+fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
     let and = element.all("And").next();
     if and.is_some_and(|and| and.children.is_empty()) {
         return Err(malformed());
@@ -317,12 +322,16 @@ fn transition(element: &Element) -> Result<Transition, S3Error> {
 }
 
 fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Error> {
-    let kept = element.child("NewerNoncurrentVersions").map(|text| {
-        let kept = text.trim().parse::<u32>().map_err(|_| malformed())?;
+    let retained = element.child("NewerNoncurrentVersions").map(|text| {
+        let retained = text.trim().parse::<u32>().map_err(|_| malformed())?;
         let message = "'NewerNoncurrentVersions' must be between 1 and 100";
-        if (1..=KEPT_MAX).contains(&kept) { Ok(kept) } else { Err(invalid(message)) }
+        if (1..=NEWER_VERSIONS_MAX).contains(&retained) {
+            Ok(retained)
+        } else {
+            Err(invalid(message))
+        }
     });
-    Ok(NoncurrentExpiration { days, kept: kept.transpose()? })
+    Ok(NoncurrentExpiration { days, kept: retained.transpose()? })
 }
 
 /// Renders `rules` as a `LifecycleConfiguration` document.
@@ -330,7 +339,7 @@ pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
     let mut xml = Xml::document("LifecycleConfiguration");
     for rule in rules {
         xml.open("Rule").text("ID", &rule.id);
-        describe_filter(&mut xml, &rule.filter);
+        write_filter(&mut xml, &rule.filter);
         xml.text("Status", if rule.enabled { "Enabled" } else { "Disabled" });
         if rule.expiration.is_some() || rule.keeps_markers {
             xml.open("Expiration");
@@ -356,12 +365,12 @@ pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
         }
         if let Some(noncurrent) = rule.noncurrent {
             xml.open("NoncurrentVersionExpiration");
-            describe_noncurrent(&mut xml, noncurrent);
+            write_noncurrent(&mut xml, noncurrent);
             xml.close();
         }
         for transition in &rule.noncurrent_transitions {
             xml.open("NoncurrentVersionTransition");
-            describe_noncurrent(&mut xml, transition.after);
+            write_noncurrent(&mut xml, transition.after);
             xml.text("StorageClass", transition.class.name()).close();
         }
         if let Some(days) = rule.abort_uploads {
@@ -372,14 +381,14 @@ pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
     xml
 }
 
-fn describe_noncurrent(xml: &mut Xml, noncurrent: NoncurrentExpiration) {
+fn write_noncurrent(xml: &mut Xml, noncurrent: NoncurrentExpiration) {
     xml.value("NoncurrentDays", noncurrent.days);
-    if let Some(kept) = noncurrent.kept {
-        xml.value("NewerNoncurrentVersions", kept);
+    if let Some(retained) = noncurrent.kept {
+        xml.value("NewerNoncurrentVersions", retained);
     }
 }
 
-fn describe_filter(xml: &mut Xml, filter: &LifecycleFilter) {
+fn write_filter(xml: &mut Xml, filter: &LifecycleFilter) {
     if filter.is_bare {
         xml.text("Prefix", filter.prefix.as_deref().unwrap_or_default());
         return;
@@ -418,9 +427,9 @@ mod tests {
         let text = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
         let rules = parse(text.as_bytes()).map_err(|error| error.code)?;
         let rules: Vec<LifecycleRule> = decode_message(&encode_message(&rules).unwrap()).unwrap();
-        let again = document(&rules).finish();
-        assert_eq!(parse(again.as_bytes()).unwrap(), rules, "{again}");
-        Ok(again)
+        let rendered = document(&rules).finish();
+        assert_eq!(parse(rendered.as_bytes()).unwrap(), rules, "{rendered}");
+        Ok(rendered)
     }
 
     fn rule(inner: &str) -> String {
@@ -431,9 +440,9 @@ mod tests {
     const DAYS: &str = "<Expiration><Days>1</Days></Expiration>";
 
     #[test]
-    fn rules_come_back_as_they_were_given() {
+    fn rules_round_trip() {
         let tag = "<Tag><Key>k</Key><Value>v</Value></Tag>";
-        for (inner, shown) in [
+        for (inner, expected) in [
             (OLD.to_owned(), "<Prefix>a</Prefix><Status>"),
             ("<Filter/>".to_owned(), "<Filter></Filter>"),
             (
@@ -450,7 +459,7 @@ mod tests {
             ),
         ] {
             let text = parsed(&rule(&format!("{inner}{DAYS}"))).unwrap();
-            assert!(text.contains(shown), "{text}");
+            assert!(text.contains(expected), "{text}");
         }
         let others = "<NoncurrentVersionExpiration><NoncurrentDays>2</NoncurrentDays>\
             <NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration>\
@@ -463,7 +472,7 @@ mod tests {
     /// Terraform reads the configuration back and waits until it is identical to the one that it
     /// sent.
     #[test]
-    fn no_form_of_a_rule_is_changed_into_another_that_means_the_same() {
+    fn equivalent_forms_of_a_rule_are_preserved() {
         let tag = |key: &str| format!("<Tag><Key>{key}</Key><Value></Value></Tag>");
         let (prefix, days) = ("<Prefix></Prefix>", "<Days>1</Days>");
         let larger = "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>";
@@ -487,13 +496,13 @@ mod tests {
                 "<Rule><ID>a</ID><Filter>{filter}</Filter><Status>Enabled</Status>\
                  <Expiration>{expiration}</Expiration></Rule>"
             );
-            let told = parsed(&sent).unwrap();
-            assert!(told.contains(&sent), "{sent}\n{told}");
+            let rendered = parsed(&sent).unwrap();
+            assert!(rendered.contains(&sent), "{sent}\n{rendered}");
         }
     }
 
     #[test]
-    fn each_mistake_has_the_code_that_aws_gives_it() {
+    fn each_invalid_rule_returns_the_aws_error_code() {
         let expires = |inner: &str| rule(&format!("{OLD}<Expiration>{inner}</Expiration>"));
         let named = |id: &str| rule(&format!("<ID>{id}</ID>{OLD}{DAYS}"));
         for (text, code) in [
@@ -518,9 +527,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_misspelt_misplaced_or_said_twice_is_refused_and_not_left_out() {
+    fn unknown_misplaced_or_duplicate_elements_are_rejected() {
         let old = "<NoncurrentDays>1</NoncurrentDays>";
-        let kept = |name: &str| {
+        let retained = |name: &str| {
             let inner = format!("{old}<{name}>3</{name}>");
             rule(&format!(
                 "{OLD}<NoncurrentVersionExpiration>{inner}</NoncurrentVersionExpiration>"
@@ -528,11 +537,11 @@ mod tests {
         };
         let filtered = |inner: &str| rule(&format!("<Filter>{inner}</Filter>{DAYS}"));
         let larger = "<ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>";
-        parsed(&kept("NewerNoncurrentVersions")).unwrap();
+        parsed(&retained("NewerNoncurrentVersions")).unwrap();
         parsed(&filtered(larger)).unwrap();
         for text in [
-            kept("NewerNonCurrentVersions"),
-            kept("NoncurrentDays"),
+            retained("NewerNonCurrentVersions"),
+            retained("NoncurrentDays"),
             filtered("logs/"),
             filtered("<Prefix>logs/<Suffix>a</Suffix></Prefix>"),
             filtered("<And>logs/</And>"),
@@ -548,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_of_real_clients_are_taken() {
+    fn documents_from_real_clients_are_accepted() {
         let s3cmd = "  <Rule>\n    <ID>a</ID>\n    <Prefix/>\n    <Status>Enabled</Status>\n    \
             <Expiration>\n      <Days>1</Days>\n    </Expiration>\n  </Rule>\n";
         let tags = "<Tag><Key>k</Key><Value/></Tag><Tag><Key>l</Key><Value/></Tag>";
@@ -564,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn moves_to_other_classes_come_back_as_they_were_given_or_are_refused_as_aws_does() {
+    fn transitions_round_trip_and_are_validated_as_in_aws() {
         let to = |when: &str, class: &str| {
             format!("<Transition>{when}<StorageClass>{class}</StorageClass></Transition>")
         };
@@ -582,8 +591,8 @@ mod tests {
             to(one, "STANDARD_IA") + &to("<Days>2</Days>", "DEEP_ARCHIVE"),
             old(1, "ONEZONE_IA") + &old(2, "GLACIER_IR"),
         ] {
-            let told = parsed(&rule(&format!("{OLD}{inner}"))).unwrap();
-            assert!(told.contains(&inner), "{inner}\n{told}");
+            let rendered = parsed(&rule(&format!("{OLD}{inner}"))).unwrap();
+            assert!(rendered.contains(&inner), "{inner}\n{rendered}");
         }
         let ends = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
                     </NoncurrentVersionExpiration>";

@@ -5,7 +5,7 @@ use http::HeaderMap;
 use crate::registry::settings::{InvalidTag, Tags};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
 /// Maximum number of tags on an object, as in AWS.
 pub(crate) const OBJECT_TAGS_MAX: usize = 10;
@@ -14,9 +14,9 @@ pub(crate) const BUCKET_TAGS_MAX: usize = 50;
 /// Size limit for a `Tagging` document. It fits 50 fully escaped tags of maximum length.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// The schema of a `Tag` element.
-pub(crate) const TAG: Shape = Shape::of("Tag", &[Shape::text("Key"), Shape::text("Value")]);
+pub(crate) const TAG: Schema = Schema::of("Tag", &[Schema::text("Key"), Schema::text("Value")]);
 /// The schema of a `Tagging` document.
-pub(crate) const SHAPE: Shape = Shape::of("Tagging", &[Shape::of("TagSet", &[TAG.list()])]);
+pub(crate) const SHAPE: Schema = Schema::of("Tagging", &[Schema::of("TagSet", &[TAG.repeated()])]);
 /// The header that sets the tags of a new object.
 pub(crate) const HEADER: &str = "x-amz-tagging";
 
@@ -24,49 +24,49 @@ pub(crate) const HEADER: &str = "x-amz-tagging";
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the format is invalid, or `InvalidTag`.
-pub(crate) fn of_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
+pub(crate) fn from_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
     let Some(value) = headers.get(HEADER) else { return Ok(Tags::default()) };
     let text = value.to_str().unwrap_or("(not ASCII)");
-    let wrong = || {
+    let malformed = || {
         let message = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL \
                        query parameters without tag name duplicates.";
         S3Error::argument(HEADER, text, message)
     };
     if value.to_str().is_err() {
-        return Err(wrong());
+        return Err(malformed());
     }
     let mut pairs = Vec::new();
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let key = percent::decode_query(key).map_err(|_| wrong())?;
-        pairs.push((key, percent::decode_query(value).map_err(|_| wrong())?));
+        let key = percent::decode_query(key).map_err(|_| malformed())?;
+        pairs.push((key, percent::decode_query(value).map_err(|_| malformed())?));
     }
     Tags::new(pairs, OBJECT_TAGS_MAX).map_err(|error| match error {
-        InvalidTag::Repeated => wrong(),
+        InvalidTag::Repeated => malformed(),
         error => invalid(error),
     })
 }
 
-/// Parses a `Tagging` document with at most `most` tags.
+/// Parses a `Tagging` document with at most `count_max` tags.
 ///
 /// # Errors
 /// Returns `MalformedXML` or `InvalidTag`.
-pub(crate) fn of_document(document: &[u8], most: usize) -> Result<Tags, S3Error> {
+pub(crate) fn from_document(document: &[u8], count_max: usize) -> Result<Tags, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
-    of_set(root.all("TagSet").next().ok_or(Code::MalformedXml)?, most)
+    from_tag_set(root.all("TagSet").next().ok_or(Code::MalformedXml)?, count_max)
 }
 
-/// Parses the children of `set` as at most `most` tags.
+/// Parses the children of `set` as at most `count_max` tags.
 ///
 /// # Errors
-/// Returns the same errors as [`of_document`].
-pub(crate) fn of_set(set: &Element, most: usize) -> Result<Tags, S3Error> {
+/// Returns the same errors as [`from_document`].
+pub(crate) fn from_tag_set(set: &Element, count_max: usize) -> Result<Tags, S3Error> {
     let pair = |tag: &Element| {
         let text = |name: &str| tag.child(name).map(str::to_owned).ok_or(Code::MalformedXml);
         Ok::<_, S3Error>((text("Key")?, text("Value")?))
     };
     let pairs = set.children.iter().map(pair).collect::<Result<Vec<_>, _>>()?;
-    Tags::new(pairs, most).map_err(invalid)
+    Tags::new(pairs, count_max).map_err(invalid)
 }
 
 fn invalid(error: InvalidTag) -> S3Error {
@@ -88,22 +88,22 @@ pub(crate) fn document(tags: &Tags) -> Xml {
 mod tests {
     use http::{HeaderMap, HeaderValue};
 
-    use super::{HEADER, of_document, of_header};
+    use super::{HEADER, from_document, from_header};
 
     fn header(text: &str) -> Result<Vec<(String, String)>, &'static str> {
         let headers = HeaderMap::from_iter([(
             HEADER.parse().unwrap(),
             HeaderValue::from_bytes(text.as_bytes()).unwrap(),
         )]);
-        let tags = of_header(&headers).map_err(|error| error.code.text())?;
+        let tags = from_header(&headers).map_err(|error| error.code.text())?;
         Ok(tags.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }
 
     #[test]
-    fn the_header_is_read_like_a_query() {
-        let wanted = [("e".to_owned(), String::new()), ("a b".to_owned(), "c=d".to_owned())];
+    fn the_header_is_parsed_as_a_query() {
+        let expected = [("e".to_owned(), String::new()), ("a b".to_owned(), "c=d".to_owned())];
 
-        assert_eq!(header("e&a+b=c%3Dd"), Ok(wanted.to_vec()));
+        assert_eq!(header("e&a+b=c%3Dd"), Ok(expected.to_vec()));
         assert_eq!(header("a=1&a=2"), Err("InvalidArgument"));
         assert_eq!(header("a=%zz"), Err("InvalidArgument"));
         assert_eq!(header("a=ü"), Err("InvalidArgument"));
@@ -112,10 +112,10 @@ mod tests {
     }
 
     #[test]
-    fn a_document_has_one_set_of_whole_tags() {
+    fn a_document_needs_one_set_of_complete_tags() {
         let tags = |inner: &str| {
             let text = format!("<Tagging>{inner}</Tagging>");
-            of_document(text.as_bytes(), 1)
+            from_document(text.as_bytes(), 1)
                 .map(|tags| tags.len())
                 .map_err(|error| error.code.text())
         };

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use http_body_util::BodyExt as _;
 
-use super::answer::Answer;
-use super::file::File;
-use super::parts::{Decoder, Step};
+use super::file::FormFile;
+use super::multipart::{Decoder, Step};
+use super::response::FormResponse;
 use super::{FIELDS_BYTES_MAX, policy::Policy};
 use crate::auth::{Query, RequestParts};
 use crate::s3::error::{Code, S3Error};
@@ -32,13 +32,14 @@ const HEADERS: [&str; 9] = [
     "if-none-match",
 ];
 /// The signature fields. They have already been verified and do not become headers.
-const SIGNING: [&str; 4] = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
+const SIGNATURE_FIELDS: [&str; 4] =
+    ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 
 /// A form that has been read up to the first byte of its file.
 pub(crate) struct Form {
     /// Field values by lower-case name, with `${filename}` substituted.
     fields: BTreeMap<String, String>,
-    file: File,
+    file: FormFile,
 }
 
 impl Form {
@@ -62,13 +63,13 @@ impl Form {
                     }
                 }
                 Step::Part(head) => {
-                    take(&mut fields, field.take())?;
+                    insert_field(&mut fields, field.take())?;
                     if head.name.eq_ignore_ascii_case("file") {
                         break head.filename.unwrap_or_default();
                     }
                     field = Some((head.name.to_ascii_lowercase(), Vec::new()));
                 }
-                Step::Hungry => {
+                Step::NeedInput => {
                     let Some(frame) = body.frame().await else {
                         return Err(Code::IncompleteBody.into());
                     };
@@ -88,7 +89,7 @@ impl Form {
         for value in fields.values_mut() {
             *value = value.replace("${filename}", filename);
         }
-        Ok(Self { fields, file: File::new(decoder, input) })
+        Ok(Self { fields, file: FormFile::new(decoder, input) })
     }
 
     /// Returns the value of a field. `name` must be in lower case.
@@ -111,13 +112,13 @@ impl Form {
         Policy::parse(policy)?.check(now, bucket, &self.fields)
     }
 
-    /// Builds the PutObject request that is equivalent to this form. `sent` is the original POST
+    /// Builds the PutObject request that is equivalent to this form. `post` is the original POST
     /// request.
     ///
     /// # Errors
     /// Returns `InvalidArgument` if the key is missing or a value is not valid in a header, or
     /// `NotImplemented` for a header that would change the operation.
-    pub(crate) fn request(&self, sent: &Request) -> Result<Request, S3Error> {
+    pub(crate) fn request(&self, post: &Request) -> Result<Request, S3Error> {
         let key = self.field("key").ok_or_else(|| {
             let message = "Bucket POST must contain a field named 'key'. If it is specified, \
                            please check the order of the fields.";
@@ -127,41 +128,42 @@ impl Form {
             let message = "User key must have a length greater than 0.";
             return Err(S3Error::argument("key", "", message));
         }
-        let mut headers = headers_of_browser(&sent.headers)?;
+        let mut headers = browser_headers(&post.headers)?;
         for (name, value) in &self.fields {
             let (name, value) = match name.as_str() {
-                name if SIGNING.contains(&name) => continue,
+                name if SIGNATURE_FIELDS.contains(&name) => continue,
                 name if name.starts_with("x-amz-copy-source") => {
-                    return Err(S3Error::header_not_served(name));
+                    return Err(S3Error::unsupported_header(name));
                 }
                 "acl" => ("x-amz-acl", value.clone()),
                 "tagging" => ("x-amz-tagging", tags(value)?),
-                name if HEADERS.contains(&name) || is_ours(name) => (name, value.clone()),
+                name if HEADERS.contains(&name) || is_api_header(name) => (name, value.clone()),
                 // Ignore fields that belong to the web page.
                 _ => continue,
             };
-            let wrong = || {
+            let invalid = || {
                 S3Error::argument(
                     name,
                     &value,
                     "The value of this field is not valid in an HTTP header.",
                 )
             };
-            let header = HeaderName::try_from(name).map_err(|_| wrong())?;
-            headers.insert(header, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| wrong())?);
+            let header = HeaderName::try_from(name).map_err(|_| invalid())?;
+            headers
+                .insert(header, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?);
         }
         // The length of the file is not known in advance, as in a chunked transfer.
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         let head = RequestParts {
             method: Method::PUT,
-            path: format!("{}/{key}", sent.path.trim_end_matches('/')),
+            path: format!("{}/{key}", post.path.trim_end_matches('/')),
             query: Query::default(),
             headers,
-            host: sent.host.clone(),
-            host_bucket: sent.host_bucket.clone(),
+            host: post.host.clone(),
+            host_bucket: post.host_bucket.clone(),
         };
-        let (bucket, key) = (sent.bucket.clone(), Some(key.to_owned()));
-        Ok(Request { head, bucket, key, form: Some(self.signature()) })
+        let (bucket, key) = (post.bucket.clone(), Some(key.to_owned()));
+        Ok(Request { base: head, bucket, key, form: Some(self.signature()) })
     }
 
     fn signature(&self) -> FormSignature {
@@ -172,14 +174,14 @@ impl Form {
 
     /// Returns the requested success response, and the file as a streaming body. `body` is the
     /// unread rest of the form.
-    pub(crate) fn open(self, body: Body) -> (Answer, Body) {
-        let answer = Answer::of(&self.fields);
-        (answer, self.file.into_body(body))
+    pub(crate) fn open(self, body: Body) -> (FormResponse, Body) {
+        let response = FormResponse::from_fields(&self.fields);
+        (response, self.file.into_body(body))
     }
 }
 
 /// Adds a completely read field to `fields`.
-fn take(
+fn insert_field(
     fields: &mut BTreeMap<String, String>,
     field: Option<(String, Vec<u8>)>,
 ) -> Result<(), S3Error> {
@@ -197,18 +199,18 @@ fn take(
     }
 }
 
-fn is_ours(name: &str) -> bool {
+fn is_api_header(name: &str) -> bool {
     name.starts_with("x-amz-") || name.starts_with("x-quorate-")
 }
 
 /// Returns the browser's request headers without those that describe an object, because no
 /// signature covers them. `x-amz-*` and `x-quorate-*` headers are rejected for the same reason.
-fn headers_of_browser(sent: &HeaderMap) -> Result<HeaderMap, S3Error> {
-    let asks = |name: &&str| is_ours(name) && *name != "x-amz-user-agent";
-    if let Some(name) = sent.keys().map(HeaderName::as_str).find(asks) {
-        return Err(S3Error::header_not_served(name));
+fn browser_headers(post: &HeaderMap) -> Result<HeaderMap, S3Error> {
+    let is_forbidden = |name: &&str| is_api_header(name) && *name != "x-amz-user-agent";
+    if let Some(name) = post.keys().map(HeaderName::as_str).find(is_forbidden) {
+        return Err(S3Error::unsupported_header(name));
     }
-    let mut headers = sent.clone();
+    let mut headers = post.clone();
     for name in HEADERS.into_iter().chain(["content-length"]) {
         headers.remove(name);
     }
@@ -239,7 +241,7 @@ mod tests {
     use crate::s3::form;
     use crate::s3::request::Request;
 
-    fn sent(headers: &[(&str, &str)]) -> Request {
+    fn post(headers: &[(&str, &str)]) -> Request {
         let mut request = http::Request::post("/b/")
             .header("host", "h")
             .header("content-type", "multipart/form-data; boundary=xx");
@@ -259,11 +261,11 @@ mod tests {
     }
 
     async fn read(text: String) -> Result<Form, S3Error> {
-        Form::read(form::decoder(&sent(&[])).unwrap(), &mut Body::from(text)).await
+        Form::read(form::decoder(&post(&[])).unwrap(), &mut Body::from(text)).await
     }
 
     #[tokio::test]
-    async fn a_form_becomes_the_put_that_it_stands_for() {
+    async fn a_form_is_converted_to_an_equivalent_put() {
         let tags =
             "<Tagging><TagSet><Tag><Key>a b</Key><Value>&amp;</Value></Tag></TagSet></Tagging>";
         let fields = [
@@ -276,7 +278,7 @@ mod tests {
         ];
 
         let form = read(text(&fields)).await.unwrap();
-        let put = form.request(&sent(&[("cache-control", "max-age=0"), ("referer", "r")])).unwrap();
+        let put = form.request(&post(&[("cache-control", "max-age=0"), ("referer", "r")])).unwrap();
 
         assert_eq!((put.method.as_str(), put.key.as_deref()), ("PUT", Some("user/f.txt")));
         assert_eq!((put.path.as_str(), put.bucket.as_deref()), ("/b/user/f.txt", Some("b")));
@@ -288,11 +290,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_put_of_a_form_keeps_how_and_when_it_was_signed() {
+    async fn the_put_retains_the_signature_version_and_date() {
         let date = "20151229T000000Z";
         let signature = async |fields: &[(&str, &str)]| {
             let form = read(text(&[&[("key", "k")][..], fields].concat())).await.unwrap();
-            let signature = form.request(&sent(&[])).unwrap().form.unwrap();
+            let signature = form.request(&post(&[])).unwrap().form.unwrap();
             (signature.is_version_2, signature.date)
         };
 
@@ -303,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn forms_that_could_mislead_are_refused() {
+    async fn ambiguous_or_incomplete_forms_are_rejected() {
         let long = "x".repeat(super::FIELDS_BYTES_MAX);
         for (fields, code) in [
             (vec![("key", "a"), ("Key", "b")], "InvalidArgument"),
@@ -311,23 +313,23 @@ mod tests {
         ] {
             assert_eq!(read(text(&fields)).await.err().unwrap().code.text(), code);
         }
-        let headless = text(&[]).replace("\"file\"", "\"other\"");
-        assert_eq!(read(headless).await.err().unwrap().code.text(), "InvalidArgument");
+        let without_file = text(&[]).replace("\"file\"", "\"other\"");
+        assert_eq!(read(without_file).await.err().unwrap().code.text(), "InvalidArgument");
         let cut = text(&[("key", "a")])[..40].to_owned();
         assert_eq!(read(cut).await.err().unwrap().code.text(), "IncompleteBody");
 
         for fields in [vec![], vec![("key", "")], vec![("key", "k"), ("x-amz-copy-source", "/b/k")]]
         {
-            assert!(read(text(&fields)).await.unwrap().request(&sent(&[])).is_err(), "{fields:?}");
+            assert!(read(text(&fields)).await.unwrap().request(&post(&[])).is_err(), "{fields:?}");
         }
         let form = read(text(&[("key", "k")])).await.unwrap();
-        assert!(form.request(&sent(&[("x-amz-acl", "public-read")])).is_err());
+        assert!(form.request(&post(&[("x-amz-acl", "public-read")])).is_err());
     }
 
     #[test]
     fn only_an_unsigned_post_to_a_bucket_is_a_form() {
-        assert!(form::decoder(&sent(&[])).is_some());
-        assert!(form::decoder(&sent(&[("authorization", "AWS4-HMAC-SHA256 …")])).is_none());
+        assert!(form::decoder(&post(&[])).is_some());
+        assert!(form::decoder(&post(&[("authorization", "AWS4-HMAC-SHA256 …")])).is_none());
         for (method, uri) in [("POST", "/b/k"), ("POST", "/b?delete"), ("PUT", "/b"), ("POST", "/")]
         {
             let request = http::Request::builder().method(method).uri(uri);

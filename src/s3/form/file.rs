@@ -8,39 +8,41 @@ use futures_util::stream;
 use http_body_util::BodyExt as _;
 
 use super::FIELDS_BYTES_MAX;
-use super::parts::{Decoder, Step};
+use super::multipart::{Decoder, Step};
 
 /// The decoder state at the start of a form's file.
-pub(super) struct File {
+pub(super) struct FormFile {
     decoder: Decoder,
     /// Input that was received together with the last field and is not decoded yet.
     input: Bytes,
     /// Bytes received after the end of the file, or `None` before the end. They belong to fields
     /// that S3 ignores, such as the submit button.
-    behind: Option<usize>,
+    trailing_bytes: Option<usize>,
 }
 
-impl File {
+impl FormFile {
     /// Creates a stream that continues decoding at `input`.
     pub(super) const fn new(decoder: Decoder, input: Bytes) -> Self {
-        Self { decoder, input, behind: None }
+        Self { decoder, input, trailing_bytes: None }
     }
 
     /// Converts the file to a streaming body. `body` is the unread rest of the form.
     pub(super) fn into_body(self, body: Body) -> Body {
         Body::from_stream(stream::try_unfold((self, body), |(mut file, mut body)| async {
-            let piece = file.next(&mut body).await?;
-            Ok::<_, io::Error>(piece.map(|piece| (piece, (file, body))))
+            let buffer = file.next(&mut body).await?;
+            Ok::<_, io::Error>(buffer.map(|buffer| (buffer, (file, body))))
         }))
     }
 
     async fn next(&mut self, body: &mut Body) -> io::Result<Option<Bytes>> {
         loop {
             match self.decoder.step(&mut self.input).map_err(io::Error::other)? {
-                Step::Data(data) if self.behind.is_none() => return Ok(Some(data)),
+                Step::Data(data) if self.trailing_bytes.is_none() => return Ok(Some(data)),
                 Step::Data(_) => {}
-                Step::Part(_) => self.behind = Some(self.behind.unwrap_or_default()),
-                Step::Hungry => match self.receive(body).await? {
+                Step::Part(_) => {
+                    self.trailing_bytes = Some(self.trailing_bytes.unwrap_or_default())
+                }
+                Step::NeedInput => match self.receive(body).await? {
                     Some(input) => self.input = input,
                     None => {
                         return Err(io::Error::other("the form ended before its closing boundary"));
@@ -48,7 +50,7 @@ impl File {
                 },
                 Step::Done => {
                     // Read the request to its end so that the connection can be reused.
-                    self.behind = Some(self.behind.unwrap_or_default());
+                    self.trailing_bytes = Some(self.trailing_bytes.unwrap_or_default());
                     while self.receive(body).await?.is_some() {}
                     return Ok(None);
                 }
@@ -59,9 +61,9 @@ impl File {
     async fn receive(&mut self, body: &mut Body) -> io::Result<Option<Bytes>> {
         let Some(frame) = body.frame().await else { return Ok(None) };
         let input = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
-        if let Some(behind) = &mut self.behind {
-            *behind += input.len();
-            if *behind > FIELDS_BYTES_MAX {
+        if let Some(trailing_bytes) = &mut self.trailing_bytes {
+            *trailing_bytes += input.len();
+            if *trailing_bytes > FIELDS_BYTES_MAX {
                 return Err(io::Error::other("too much form data follows the file"));
             }
         }
@@ -76,8 +78,8 @@ mod tests {
     use futures_util::stream;
     use http_body_util::BodyExt as _;
 
-    use super::File;
-    use crate::s3::form::parts::{Decoder, Step};
+    use super::FormFile;
+    use crate::s3::form::multipart::{Decoder, Step};
 
     /// Decodes the file of a form that arrives in buffers of `size` bytes.
     async fn file(form: &str, size: usize) -> Result<Bytes, String> {
@@ -85,14 +87,14 @@ mod tests {
         let mut input =
             Bytes::from_static(b"--xx\r\ncontent-disposition: form-data; name=file\r\n\r\n");
         assert!(matches!(decoder.step(&mut input), Ok(Step::Part(_))));
-        let pieces: Vec<_> = form.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
-        let pieces = stream::iter(pieces.into_iter().map(Ok::<_, std::io::Error>));
-        let body = File::new(decoder, input).into_body(Body::from_stream(pieces));
+        let buffers: Vec<_> = form.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
+        let buffers = stream::iter(buffers.into_iter().map(Ok::<_, std::io::Error>));
+        let body = FormFile::new(decoder, input).into_body(Body::from_stream(buffers));
         body.collect().await.map(|body| body.to_bytes()).map_err(|error| error.to_string())
     }
 
     #[tokio::test]
-    async fn the_file_ends_at_its_boundary_whatever_follows() {
+    async fn data_after_the_file_is_ignored() {
         let button = "\r\n--xx\r\ncontent-disposition: form-data; name=\"go\"\r\n\r\nUpload";
         for form in ["a\r\nb\r\n--xx--".to_owned(), format!("a\r\nb{button}\r\n--xx--\r\nbye\r\n")]
         {
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_breaks_off_or_drags_on_is_an_error() {
+    async fn a_truncated_file_or_excess_trailing_data_is_an_error() {
         let tail = "x".repeat(2 * super::FIELDS_BYTES_MAX);
 
         assert!(file("abc", 2).await.unwrap_err().contains("boundary"));

@@ -11,14 +11,14 @@
 //!    reference exempts.
 //! 3. A form can only put an object.
 
-mod answer;
 mod fields;
 mod file;
-mod parts;
+mod multipart;
 mod policy;
+mod response;
 
 pub(crate) use fields::Form;
-pub(crate) use parts::Decoder;
+pub(crate) use multipart::Decoder;
 
 use http::{Method, header};
 
@@ -34,10 +34,10 @@ const FIELDS_BYTES_MAX: usize = 20 << 10;
 /// Returns a decoder if `request` is a form upload: a multipart POST to a bucket, without a key, a
 /// query or an `Authorization` header.
 pub(crate) fn decoder(request: &Request) -> Option<Decoder> {
-    let plain = request.method == Method::POST
+    let is_form_post = request.method == Method::POST
         && request.bucket.is_some()
         && request.key.is_none()
         && request.query.pairs.is_empty()
         && !request.headers.contains_key(header::AUTHORIZATION);
-    request.header("content-type").filter(|_| plain).and_then(Decoder::new)
+    request.header("content-type").filter(|_| is_form_post).and_then(Decoder::new)
 }

@@ -13,7 +13,7 @@ use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 
 /// Fields that need no condition: the policy and its signature.
-const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
+const EXEMPT_FIELDS: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
 /// The JSON form of a policy. Duplicate keys are rejected, because the conditions under one of them
 /// would be lost.
@@ -64,14 +64,14 @@ impl Policy {
         let mut policy = Self { expires, conditions: Vec::new(), sizes: None };
         for condition in &conditions {
             policy
-                .take(condition)
+                .add_condition(condition)
                 .ok_or_else(|| invalid(&format!("{condition} is not a valid condition")))?;
         }
         Ok(policy)
     }
 
     /// Adds one condition to the policy. Returns `None` if the condition is invalid.
-    fn take(&mut self, condition: &Value) -> Option<()> {
+    fn add_condition(&mut self, condition: &Value) -> Option<()> {
         let (field, comparison, value) = match condition {
             Value::Object(pair) if pair.len() == 1 => {
                 let (field, value) = pair.iter().next()?;
@@ -82,7 +82,7 @@ impl Policy {
                 let comparison = match operator.as_str()?.to_ascii_lowercase().as_str() {
                     "eq" => Comparison::Equals,
                     "starts-with" => Comparison::StartsWith,
-                    "content-length-range" => return self.take_sizes(first, second),
+                    "content-length-range" => return self.add_size_range(first, second),
                     _ => return None,
                 };
                 (first.as_str()?.strip_prefix('$')?, comparison, second)
@@ -95,10 +95,10 @@ impl Policy {
     }
 
     /// Adds a `content-length-range` condition. Multiple ranges are intersected.
-    fn take_sizes(&mut self, least: &Value, most: &Value) -> Option<()> {
-        let (least, most) = (number(least)?, number(most)?);
+    fn add_size_range(&mut self, min: &Value, max: &Value) -> Option<()> {
+        let (min, max) = (number(min)?, number(max)?);
         let before = self.sizes.take().unwrap_or(0..=u64::MAX);
-        self.sizes = Some(least.max(*before.start())..=most.min(*before.end()));
+        self.sizes = Some(min.max(*before.start())..=max.min(*before.end()));
         Some(())
     }
 
@@ -122,14 +122,15 @@ impl Policy {
                 "bucket" => bucket,
                 field => fields.get(field).map(String::as_str).unwrap_or_default(),
             };
-            if !condition.holds(value) {
+            if !condition.matches(value) {
                 return Err(denied(&format!("Policy Condition failed: {condition}")));
             }
         }
         let named = |field: &str| self.conditions.iter().any(|other| other.field == field);
-        let free = |field: &str| FREE.contains(&field) || field.starts_with("x-ignore-");
+        let is_exempt =
+            |field: &str| EXEMPT_FIELDS.contains(&field) || field.starts_with("x-ignore-");
         let sent = fields.keys().map(String::as_str).chain(["bucket"]);
-        let extra: Vec<&str> = sent.filter(|field| !free(field) && !named(field)).collect();
+        let extra: Vec<&str> = sent.filter(|field| !is_exempt(field) && !named(field)).collect();
         if !extra.is_empty() {
             return Err(denied(&format!("Extra input fields: {}", extra.join(", "))));
         }
@@ -138,7 +139,7 @@ impl Policy {
 }
 
 impl Condition {
-    fn holds(&self, value: &str) -> bool {
+    fn matches(&self, value: &str) -> bool {
         match self.comparison {
             Comparison::Equals => value == self.value,
             // `Content-Type` may be a comma-separated list, and every entry must have the prefix.
@@ -165,12 +166,12 @@ fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
-fn invalid(what: &str) -> S3Error {
-    S3Error::with(Code::InvalidPolicyDocument, format!("Invalid Policy: {what}."))
+fn invalid(reason: &str) -> S3Error {
+    S3Error::with(Code::InvalidPolicyDocument, format!("Invalid Policy: {reason}."))
 }
 
-fn denied(what: &str) -> S3Error {
-    S3Error::with(Code::AccessDenied, format!("Invalid according to Policy: {what}"))
+fn denied(reason: &str) -> S3Error {
+    S3Error::with(Code::AccessDenied, format!("Invalid according to Policy: {reason}"))
 }
 
 #[cfg(test)]
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_compare_as_the_reference_says() {
+    fn conditions_follow_the_s3_reference() {
         let key = r#"{"bucket": "b"}, ["starts-with", "$key", "user/eric/"]"#;
         for (more, fields, expected) in [
             ("", vec![("key", "user/eric/1")], true),
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_holds_until_it_expires() {
+    fn a_policy_is_valid_until_it_expires() {
         let policy = policy(r#"[{"bucket": "b"}]"#).unwrap();
 
         assert!(policy.check(END - 1, "b", &BTreeMap::new()).is_ok());
@@ -245,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_policy_is_refused_and_not_half_applied() {
+    fn a_malformed_policy_is_rejected_entirely() {
         for conditions in [
             "[{}]",
             "{}",
@@ -274,7 +275,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_the_parser_panic(text: String) {
+        fn the_parser_never_panics(text: String) {
             drop(Policy::parse(&text));
             drop(Policy::parse(&STANDARD.encode(text)));
         }

@@ -7,7 +7,7 @@ use crate::registry::{BucketRecord, OwnerId};
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::acl::{self, Wish};
+use crate::s3::features::acl::{self, RequestedAcl};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
@@ -25,26 +25,26 @@ impl GetBucketAcl {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
-        let list = bucket.settings.acl.as_ref().filter(|_| bucket.settings.heeds_acls());
-        Ok(reply::xml(acl::document(&bucket.owner, list, call.directory())))
+        let stored_acl = bucket.settings.acl.as_ref().filter(|_| bucket.settings.heeds_acls());
+        Ok(reply::xml(acl::document(&bucket.owner, stored_acl, call.directory())))
     }
 }
 
 /// The parameters of PutBucketAcl.
 #[derive(Debug)]
-pub(crate) struct PutBucketAcl(Wish);
+pub(crate) struct PutBucketAcl(RequestedAcl);
 
 impl PutBucketAcl {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        Wish::of_headers(&request.headers).map(Self)
+        RequestedAcl::from_headers(&request.headers).map(Self)
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
-        check_heeded(bucket)?;
-        let wish = read_wish(self.0, body, &bucket.owner).await?;
-        let list = wish.list(&bucket.owner, bucket, call.directory())?;
-        call.directory().change_settings(bucket, SettingsChange::Acl(list)).await?;
+        check_acls_enabled(bucket)?;
+        let requested = read_requested_acl(self.0, body, &bucket.owner).await?;
+        let stored_acl = requested.resolve(&bucket.owner, bucket, call.directory())?;
+        call.directory().change_settings(bucket, SettingsChange::Acl(stored_acl)).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -53,7 +53,7 @@ impl PutBucketAcl {
 ///
 /// # Errors
 /// Returns `AccessControlListNotSupported` if ACLs are disabled.
-pub(super) fn check_heeded(bucket: &BucketRecord) -> Result<(), S3Error> {
+pub(super) fn check_acls_enabled(bucket: &BucketRecord) -> Result<(), S3Error> {
     match bucket.settings.heeds_acls() {
         true => Ok(()),
         false => Err(Code::AclNotSupported.into()),
@@ -65,16 +65,16 @@ pub(super) fn check_heeded(bucket: &BucketRecord) -> Result<(), S3Error> {
 /// # Errors
 /// Returns `MissingSecurityHeader` if neither has an ACL, `InvalidRequest` if both do, or an error
 /// from parsing the document.
-pub(super) async fn read_wish(
-    headers: Wish,
+pub(super) async fn read_requested_acl(
+    headers: RequestedAcl,
     body: UnreadBody,
     owner: &OwnerId,
-) -> Result<Wish, S3Error> {
+) -> Result<RequestedAcl, S3Error> {
     let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
     match (headers, document.is_empty()) {
-        (Wish::Nothing, true) => Err(Code::MissingSecurityHeader.into()),
-        (Wish::Nothing, false) => Wish::of_document(&document, owner),
-        (wish, true) => Ok(wish),
+        (RequestedAcl::Unspecified, true) => Err(Code::MissingSecurityHeader.into()),
+        (RequestedAcl::Unspecified, false) => RequestedAcl::from_document(&document, owner),
+        (requested, true) => Ok(requested),
         (_, false) => {
             let message = "Specify the access control list either in the headers or in the body, not in \
                  both.";

@@ -8,7 +8,7 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
 /// Size limit for a CORS document, as in AWS.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
@@ -16,20 +16,20 @@ const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
 const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "CORSConfiguration",
-    &[Shape::of(
+    &[Schema::of(
         "CORSRule",
         &[
-            Shape::text("ID"),
-            Shape::text("AllowedOrigin").list(),
-            Shape::text("AllowedMethod").list(),
-            Shape::text("AllowedHeader").list(),
-            Shape::text("ExposeHeader").list(),
-            Shape::text("MaxAgeSeconds"),
+            Schema::text("ID"),
+            Schema::text("AllowedOrigin").repeated(),
+            Schema::text("AllowedMethod").repeated(),
+            Schema::text("AllowedHeader").repeated(),
+            Schema::text("ExposeHeader").repeated(),
+            Schema::text("MaxAgeSeconds"),
         ],
     )
-    .list()],
+    .repeated()],
 );
 
 /// The GetBucketCors operation, which has no parameters.
@@ -44,7 +44,7 @@ impl GetBucketCors {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match &bucket.settings.cors[..] {
-            [] => Err(S3Error::of_bucket(Code::NoSuchCorsConfiguration, bucket)),
+            [] => Err(S3Error::for_bucket(Code::NoSuchCorsConfiguration, bucket)),
             rules => Ok(reply::xml(document(rules))),
         }
     }
@@ -104,9 +104,9 @@ fn rule(element: &Element) -> Result<CorsRule, S3Error> {
         let text = child.text.trim().to_owned();
         match child.name {
             "ID" => rule.id = Some(text),
-            "AllowedOrigin" => rule.origins.push(one_star(child.name, text)?),
+            "AllowedOrigin" => rule.origins.push(check_wildcards(child.name, text)?),
             "AllowedMethod" => rule.methods.push(method(text)?),
-            "AllowedHeader" => rule.headers.push(one_star(child.name, text)?),
+            "AllowedHeader" => rule.headers.push(check_wildcards(child.name, text)?),
             "ExposeHeader" if text.contains('*') => {
                 let message = format!(
                     "ExposeHeader \"{text}\" contains wildcard. We currently do not support \
@@ -121,14 +121,14 @@ fn rule(element: &Element) -> Result<CorsRule, S3Error> {
             _ => return Err(Code::MalformedXml.into()),
         }
     }
-    let long = rule.id.as_ref().is_some_and(|id| id.chars().count() > ID_CHARS_MAX);
-    if rule.origins.is_empty() || rule.methods.is_empty() || long {
+    let id_too_long = rule.id.as_ref().is_some_and(|id| id.chars().count() > ID_CHARS_MAX);
+    if rule.origins.is_empty() || rule.methods.is_empty() || id_too_long {
         return Err(Code::MalformedXml.into());
     }
     Ok(rule)
 }
 
-fn one_star(name: &str, text: String) -> Result<String, S3Error> {
+fn check_wildcards(name: &str, text: String) -> Result<String, S3Error> {
     if text.matches('*').count() <= 1 {
         return Ok(text);
     }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_come_back_as_they_were_given() {
+    fn rules_round_trip() {
         let text = configuration(
             "<ID>a</ID><AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod>\
              <AllowedOrigin>https://*.example.org</AllowedOrigin><AllowedHeader>*</AllowedHeader>\
@@ -194,20 +194,20 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_browsers_could_not_follow_are_refused() {
-        let whole = "<AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>";
+    fn invalid_rules_are_rejected() {
+        let valid = "<AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>";
         let code = |rule: &str| match parse(configuration(rule).as_bytes()) {
             Ok(_) => "",
             Err(error) => error.code.text(),
         };
 
-        assert_eq!(code(whole), "");
+        assert_eq!(code(valid), "");
         assert_eq!(code("<AllowedMethod>GET</AllowedMethod>"), "MalformedXML");
-        assert_eq!(code(&format!("{whole}<Allowed>x</Allowed>")), "MalformedXML");
-        assert_eq!(code(&format!("{whole}<MaxAgeSeconds>x</MaxAgeSeconds>")), "MalformedXML");
-        assert_eq!(code(&whole.replace("GET", "PATCH")), "InvalidRequest");
-        assert_eq!(code(&whole.replace('*', "*a*")), "InvalidRequest");
-        assert_eq!(code(&format!("{whole}<ExposeHeader>x-*</ExposeHeader>")), "InvalidRequest");
+        assert_eq!(code(&format!("{valid}<Allowed>x</Allowed>")), "MalformedXML");
+        assert_eq!(code(&format!("{valid}<MaxAgeSeconds>x</MaxAgeSeconds>")), "MalformedXML");
+        assert_eq!(code(&valid.replace("GET", "PATCH")), "InvalidRequest");
+        assert_eq!(code(&valid.replace('*', "*a*")), "InvalidRequest");
+        assert_eq!(code(&format!("{valid}<ExposeHeader>x-*</ExposeHeader>")), "InvalidRequest");
         assert!(parse(b"<CORSConfiguration/>").is_err());
     }
 }

@@ -6,24 +6,24 @@ use crate::registry::settings::{BlockedEncryption, DefaultEncryption, DefaultKey
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::encryption::{NAMED_KEY, OWN_KEY, default_of};
+use crate::s3::features::encryption::{SSE_KMS, SSE_S3, bucket_default};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
 /// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "ServerSideEncryptionConfiguration",
-    &[Shape::of(
+    &[Schema::of(
         "Rule",
         &[
-            Shape::of(
+            Schema::of(
                 "ApplyServerSideEncryptionByDefault",
-                &[Shape::text("SSEAlgorithm"), Shape::text("KMSMasterKeyID")],
+                &[Schema::text("SSEAlgorithm"), Schema::text("KMSMasterKeyID")],
             ),
-            Shape::text("BucketKeyEnabled"),
-            Shape::of("BlockedEncryptionTypes", &[Shape::text("EncryptionType").list()]),
+            Schema::text("BucketKeyEnabled"),
+            Schema::of("BlockedEncryptionTypes", &[Schema::text("EncryptionType").repeated()]),
         ],
     )],
 );
@@ -39,12 +39,12 @@ impl GetBucketEncryption {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
-        let absent = || S3Error::of_bucket(Code::ServerSideEncryptionNotFound, bucket);
+        let absent = || S3Error::for_bucket(Code::ServerSideEncryptionNotFound, bucket);
         let DefaultEncryption { under, bucket_key, blocked } =
-            default_of(&call)?.ok_or_else(absent)?;
+            bucket_default(&call)?.ok_or_else(absent)?;
         let (method, key) = match &under {
-            DefaultKey::Cluster => (OWN_KEY, None),
-            DefaultKey::Named(key) => (NAMED_KEY, key.as_deref()),
+            DefaultKey::Cluster => (SSE_S3, None),
+            DefaultKey::Named(key) => (SSE_KMS, key.as_deref()),
         };
         let mut xml = Xml::document("ServerSideEncryptionConfiguration");
         xml.open("Rule").open("ApplyServerSideEncryptionByDefault").text("SSEAlgorithm", method);
@@ -122,13 +122,13 @@ pub(super) fn parse(document: &[u8]) -> Result<DefaultEncryption, S3Error> {
 fn parse_default(default: &Element) -> Result<DefaultKey, S3Error> {
     let key = default.child("KMSMasterKeyID").map(str::trim).filter(|key| !key.is_empty());
     match (default.child("SSEAlgorithm").map(str::trim), key) {
-        (Some(OWN_KEY), None) => Ok(DefaultKey::Cluster),
-        (Some(OWN_KEY), Some(key)) => {
+        (Some(SSE_S3), None) => Ok(DefaultKey::Cluster),
+        (Some(SSE_S3), Some(key)) => {
             let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not \
                            aws:kms";
             Err(S3Error::argument("KMSMasterKeyID", key, message))
         }
-        (Some(NAMED_KEY), key) => Ok(DefaultKey::Named(key.map(str::to_owned))),
+        (Some(SSE_KMS), key) => Ok(DefaultKey::Named(key.map(str::to_owned))),
         (Some("aws:kms:dsse"), _) => {
             let message = "Dual-layer encryption (aws:kms:dsse) is not supported.";
             Err(S3Error::with(Code::NotImplemented, message))
@@ -164,8 +164,8 @@ mod tests {
     use super::{BlockedEncryption, DefaultKey, parse};
 
     #[test]
-    fn a_rule_names_a_method_and_a_key_that_fits_it() {
-        let of = |default: &str, more: &str| {
+    fn a_rule_needs_a_valid_algorithm_and_a_compatible_key() {
+        let parse_rule = |default: &str, more: &str| {
             let text = format!(
                 "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>{default}\
                  </ApplyServerSideEncryptionByDefault>{more}</Rule></ServerSideEncryptionConfiguration>"
@@ -176,18 +176,19 @@ mod tests {
         let (named, key) =
             ("<SSEAlgorithm>aws:kms</SSEAlgorithm>", "<KMSMasterKeyID>a</KMSMasterKeyID>");
 
-        assert_eq!(of(own, "").unwrap().under, DefaultKey::Cluster);
-        assert_eq!(of(named, "").unwrap().under, DefaultKey::Named(None));
+        assert_eq!(parse_rule(own, "").unwrap().under, DefaultKey::Cluster);
+        assert_eq!(parse_rule(named, "").unwrap().under, DefaultKey::Named(None));
         let with_key =
-            of(&format!("{named}{key}"), "<BucketKeyEnabled>true</BucketKeyEnabled>").unwrap();
+            parse_rule(&format!("{named}{key}"), "<BucketKeyEnabled>true</BucketKeyEnabled>")
+                .unwrap();
         assert_eq!(with_key.under, DefaultKey::Named(Some("a".into())));
         assert!(with_key.bucket_key);
-        assert_eq!(of(&format!("{own}{key}"), ""), Err("InvalidArgument"));
-        assert_eq!(of(&named.replace("kms", "kms:dsse"), ""), Err("NotImplemented"));
+        assert_eq!(parse_rule(&format!("{own}{key}"), ""), Err("InvalidArgument"));
+        assert_eq!(parse_rule(&named.replace("kms", "kms:dsse"), ""), Err("NotImplemented"));
         let blocked = |types: &[&str]| {
             let types = types.iter().map(|name| format!("<EncryptionType>{name}</EncryptionType>"));
             let types = types.collect::<Vec<_>>().concat();
-            of(own, &format!("<BlockedEncryptionTypes>{types}</BlockedEncryptionTypes>"))
+            parse_rule(own, &format!("<BlockedEncryptionTypes>{types}</BlockedEncryptionTypes>"))
                 .map(|rule| rule.blocked)
         };
         assert_eq!(blocked(&[]), Ok(None));
@@ -195,8 +196,8 @@ mod tests {
         assert_eq!(blocked(&["SSE-C", "SSE-C"]), Ok(Some(BlockedEncryption::CustomerKeys)));
         assert_eq!(blocked(&["NONE", "SSE-C"]), Err("InvalidArgument"));
         assert_eq!(blocked(&["SSE-S3"]), Err("MalformedXML"));
-        for wrong in ["", "<SSEAlgorithm>AES</SSEAlgorithm>"] {
-            assert_eq!(of(wrong, ""), Err("MalformedXML"));
+        for invalid in ["", "<SSEAlgorithm>AES</SSEAlgorithm>"] {
+            assert_eq!(parse_rule(invalid, ""), Err("MalformedXML"));
         }
     }
 }

@@ -27,9 +27,9 @@ pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 
 /// The header that selects which small objects are exempt from transitions. Terraform sends it and
 /// waits until a read returns the same value.
-const SMALL_OBJECTS: &str = "x-amz-transition-default-minimum-object-size";
+const MINIMUM_SIZE_HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
-const fn small_name(small: SmallObjectRule) -> &'static str {
+const fn minimum_size_name(small: SmallObjectRule) -> &'static str {
     match small {
         SmallObjectRule::AllClasses => "all_storage_classes_128K",
         SmallObjectRule::ByClass => "varies_by_storage_class",
@@ -48,10 +48,14 @@ impl GetBucketLifecycleConfiguration {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match &bucket.settings.lifecycle[..] {
-            [] => Err(S3Error::of_bucket(Code::NoSuchLifecycleConfiguration, bucket)),
+            [] => Err(S3Error::for_bucket(Code::NoSuchLifecycleConfiguration, bucket)),
             rules => {
                 let mut reply = reply::xml(lifecycle::document(rules));
-                reply::set(&mut reply, SMALL_OBJECTS, small_name(bucket.settings.small_objects));
+                reply::set(
+                    &mut reply,
+                    MINIMUM_SIZE_HEADER,
+                    minimum_size_name(bucket.settings.small_objects),
+                );
                 Ok(reply)
             }
         }
@@ -64,11 +68,13 @@ pub(crate) struct PutBucketLifecycleConfiguration(SmallObjectRule);
 
 impl PutBucketLifecycleConfiguration {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        let Some(text) = request.header(SMALL_OBJECTS) else { return Ok(Self(<_>::default())) };
+        let Some(text) = request.header(MINIMUM_SIZE_HEADER) else {
+            return Ok(Self(<_>::default()));
+        };
         let known = [SmallObjectRule::AllClasses, SmallObjectRule::ByClass];
-        let named = known.into_iter().find(|small| small_name(*small) == text);
+        let named = known.into_iter().find(|small| minimum_size_name(*small) == text);
         let message = "Invalid value for the default minimum object size of transitions.";
-        named.map(Self).ok_or_else(|| S3Error::argument(SMALL_OBJECTS, text, message))
+        named.map(Self).ok_or_else(|| S3Error::argument(MINIMUM_SIZE_HEADER, text, message))
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
@@ -95,7 +101,7 @@ impl PutBucketLifecycleConfiguration {
         let change = SettingsChange::Lifecycle(rules, self.0);
         call.directory().change_settings(bucket, change).await?;
         let mut reply = reply::empty(StatusCode::OK);
-        reply::set(&mut reply, SMALL_OBJECTS, small_name(self.0));
+        reply::set(&mut reply, MINIMUM_SIZE_HEADER, minimum_size_name(self.0));
         Ok(reply)
     }
 }
@@ -118,7 +124,11 @@ impl DeleteBucketLifecycle {
 
 /// Adds the headers that report when, and by which rule, an upload will be aborted. `upload` is its
 /// key and its creation time.
-pub(super) fn tell_abortion(reply: &mut Reply, bucket: &BucketRecord, upload: (&str, UnixMillis)) {
+pub(super) fn add_abort_headers(
+    reply: &mut Reply,
+    bucket: &BucketRecord,
+    upload: (&str, UnixMillis),
+) {
     if let Some((end, rule)) = upload_expiry(&bucket.settings.lifecycle, upload, DAY) {
         reply::set(reply, "x-amz-abort-date", &dates::http(end));
         reply::set(reply, "x-amz-abort-rule-id", rule);
@@ -130,12 +140,12 @@ pub(super) const EXPIRATION_HEADER: &str = "x-amz-expiration";
 
 /// Returns the expiry date and rule ID of a current object version as a header value, if a rule
 /// applies.
-pub(super) fn expiration(bucket: &BucketRecord, head: &ObjectRecord) -> Option<String> {
+pub(super) fn expiration(bucket: &BucketRecord, record: &ObjectRecord) -> Option<String> {
     let rules: &[LifecycleRule] = &bucket.settings.lifecycle;
     let aging = LifecycleSubject {
-        key: head.key.as_str(),
-        object: Some((head.size, &head.settings.tags)),
-        written: head.modified,
+        key: record.key.as_str(),
+        object: Some((record.size, &record.settings.tags)),
+        written: record.modified,
         rank: VersionPosition::Current,
     };
     let (end, rule) = expiry(rules, &aging)?;

@@ -24,9 +24,9 @@ impl GetBucketPolicy {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let settings = &bucket.settings;
-        let judged = || settings.policy.as_ref().map(Policy::text);
-        let text = settings.policy_as_given.as_deref().or_else(judged);
-        let text = text.ok_or_else(|| S3Error::of_bucket(Code::NoSuchBucketPolicy, bucket))?;
+        let resolved = || settings.policy.as_ref().map(Policy::text);
+        let text = settings.policy_as_given.as_deref().or_else(resolved);
+        let text = text.ok_or_else(|| S3Error::for_bucket(Code::NoSuchBucketPolicy, bucket))?;
         Ok(reply::json(text.to_owned()))
     }
 }
@@ -49,13 +49,14 @@ impl PutBucketPolicy {
         let text = std::str::from_utf8(&text).map_err(|error| malformed(error.to_string()))?;
         let policy = Policy::parse(text, bucket.name.as_str());
         let policy = policy.map_err(|error| malformed(error.to_string()))?;
-        let judged = policy.with_owner_ids(&|named| owner_of(named, bucket, call.directory()));
-        let judged = judged.map_err(|error| malformed(error.to_string()))?;
+        let resolved = policy
+            .with_owner_ids(&|principal| resolve_principal(principal, bucket, call.directory()));
+        let resolved = resolved.map_err(|error| malformed(error.to_string()))?;
         if bucket.settings.blocked().block_public_policy && policy.is_public() {
             return Err(Code::AccessDenied.into());
         }
-        let change = match judged {
-            Some(judged) => SettingsChange::PolicyAsGiven(judged, text.to_owned()),
+        let change = match resolved {
+            Some(resolved) => SettingsChange::PolicyAsGiven(resolved, text.to_owned()),
             None => SettingsChange::Policy(Some(policy)),
         };
         call.directory().change_settings(bucket, change).await?;
@@ -65,14 +66,14 @@ impl PutBucketPolicy {
 
 /// Resolves a policy principal, given as an owner ID or an access key ID, to an owner ID. Returns
 /// `None` if it is unknown.
-fn owner_of(
-    named: PrincipalRef<'_>,
+fn resolve_principal(
+    principal: PrincipalRef<'_>,
     bucket: &BucketRecord,
     directory: &Registry,
 ) -> Option<String> {
-    let owner = OwnerId(named.id.to_owned());
-    let credential = directory.credential_of(&owner).or_else(|| directory.credential(named.id));
-    match named.name {
+    let owner = OwnerId(principal.id.to_owned());
+    let credential = directory.credential_of(&owner).or_else(|| directory.credential(principal.id));
+    match principal.name {
         // The bucket owner remains a valid principal even if its credential has been deleted.
         None if owner == bucket.owner => Some(owner.0),
         name => credential

@@ -15,13 +15,13 @@ use crate::s3::xml::Xml;
 pub(crate) struct GetBucketSetting {
     name: &'static str,
     /// Whether the request selects one configuration by ID, instead of listing all of them.
-    is_one: bool,
+    has_id: bool,
 }
 
 impl GetBucketSetting {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let name = BUCKET_SETTINGS.into_iter().find(|name| request.query.has(name));
-        Ok(Self { name: name.ok_or(Code::NotImplemented)?, is_one: request.query.has("id") })
+        Ok(Self { name: name.ok_or(Code::NotImplemented)?, has_id: request.query.has("id") })
     }
 
     /// Returns the policy action that the request requires.
@@ -42,11 +42,11 @@ impl GetBucketSetting {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        if let Some(list) = list(self.name) {
-            if self.is_one {
-                return Err(S3Error::of_bucket(Code::NoSuchConfiguration, call.bucket()?));
+        if let Some(list_element) = list_element(self.name) {
+            if self.has_id {
+                return Err(S3Error::for_bucket(Code::NoSuchConfiguration, call.bucket()?));
             }
-            let mut xml = Xml::document(list);
+            let mut xml = Xml::document(list_element);
             xml.value("IsTruncated", false);
             return Ok(reply::xml(xml));
         }
@@ -67,7 +67,7 @@ impl GetBucketSetting {
                 xml.text("Payer", "BucketOwner");
                 xml
             }
-            name => return Err(S3Error::of_bucket(absent(name), call.bucket()?)),
+            name => return Err(S3Error::for_bucket(not_configured_code(name), call.bucket()?)),
         };
         Ok(reply::xml(document))
     }
@@ -75,7 +75,7 @@ impl GetBucketSetting {
 
 /// Returns the root element of the list response, for settings that can have several
 /// configurations.
-fn list(name: &str) -> Option<&'static str> {
+fn list_element(name: &str) -> Option<&'static str> {
     match name {
         "analytics" => Some("ListBucketAnalyticsConfigurationResult"),
         "intelligent-tiering" => Some("ListBucketIntelligentTieringConfigurationsOutput"),
@@ -86,7 +86,7 @@ fn list(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the error code that AWS uses when the setting is not configured.
-fn absent(name: &str) -> Code {
+fn not_configured_code(name: &str) -> Code {
     match name {
         "replication" => Code::ReplicationNotFound,
         "website" => Code::NoSuchWebsiteConfiguration,

@@ -22,7 +22,7 @@ impl GetBucketTagging {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match bucket.settings.tags.is_empty() {
-            true => Err(S3Error::of_bucket(Code::NoSuchTagSet, bucket)),
+            true => Err(S3Error::for_bucket(Code::NoSuchTagSet, bucket)),
             false => Ok(reply::xml(tagging::document(&bucket.settings.tags))),
         }
     }
@@ -39,7 +39,7 @@ impl PutBucketTagging {
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let tags = tagging::of_document(&document, BUCKET_TAGS_MAX)?;
+        let tags = tagging::from_document(&document, BUCKET_TAGS_MAX)?;
         call.directory().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }

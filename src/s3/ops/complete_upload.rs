@@ -8,11 +8,11 @@ use crate::s3::body::{UnreadBody, element_name, header_name, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
-use crate::s3::reply::slow::{self, Done, LateFailure};
+use crate::s3::reply::keepalive::{self, LateFailure, OperationOutput};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::conditions;
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 use crate::types::{Key, UploadId};
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
@@ -23,26 +23,26 @@ use super::version::{self, VERSION_HEADER};
 /// Size limit for the document. It fits 10,000 parts with one checksum each.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 const PARTS_MAX: usize = 10_000;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "CompleteMultipartUpload",
-    &[Shape::of(
+    &[Schema::of(
         "Part",
         &[
-            Shape::text("PartNumber"),
-            Shape::text("ETag"),
-            Shape::text("ChecksumCRC32"),
-            Shape::text("ChecksumCRC32C"),
-            Shape::text("ChecksumCRC64NVME"),
-            Shape::text("ChecksumSHA1"),
-            Shape::text("ChecksumSHA256"),
-            Shape::text("ChecksumMD5"),
-            Shape::text("ChecksumSHA512"),
-            Shape::text("ChecksumXXHASH3"),
-            Shape::text("ChecksumXXHASH64"),
-            Shape::text("ChecksumXXHASH128"),
+            Schema::text("PartNumber"),
+            Schema::text("ETag"),
+            Schema::text("ChecksumCRC32"),
+            Schema::text("ChecksumCRC32C"),
+            Schema::text("ChecksumCRC64NVME"),
+            Schema::text("ChecksumSHA1"),
+            Schema::text("ChecksumSHA256"),
+            Schema::text("ChecksumMD5"),
+            Schema::text("ChecksumSHA512"),
+            Schema::text("ChecksumXXHASH3"),
+            Schema::text("ChecksumXXHASH64"),
+            Schema::text("ChecksumXXHASH128"),
         ],
     )
-    .list()],
+    .repeated()],
 );
 
 /// The parameters of CompleteMultipartUpload.
@@ -62,44 +62,56 @@ impl CompleteMultipartUpload {
             text.parse().map_err(|_| S3Error::with(Code::InvalidRequest, message))
         });
         let (key, upload) = (request.key()?, upload_id(request)?);
-        let condition = conditions::of_write(&request.headers)?;
-        Ok(Self { key, upload, checksum: demanded(request)?, size: size.transpose()?, condition })
+        let condition = conditions::parse_write(&request.headers)?;
+        Ok(Self {
+            key,
+            upload,
+            checksum: expected_checksum(request)?,
+            size: size.transpose()?,
+            condition,
+        })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;
-        let (call, started) = call.authorize_upload(&self.key, self.upload).await?;
-        let encrypted = started.object.encryption.as_deref();
+        let (call, upload_summary) = call.authorize_upload(&self.key, self.upload).await?;
+        let encrypted = upload_summary.object.encryption.as_deref();
         encryption::check_not_blocked(&call, encrypted)?;
         encryption::check_repeated(&call.request, encrypted)?;
-        let announced = encryption::headers(encrypted, &call.request);
-        let own = call.clone();
-        let work = async move { self.complete(&own, parts).await };
-        slow::answer(&call, LateFailure::Told, announced, work).await
+        let early_headers = encryption::headers(encrypted, &call.request);
+        let owned_call = call.clone();
+        let work = async move { self.complete(&owned_call, parts).await };
+        keepalive::respond(&call, LateFailure::ErrorDocument, early_headers, work).await
     }
 
-    async fn complete(self, call: &Call, parts: Vec<CompletedPart>) -> Result<Done, S3Error> {
+    async fn complete(
+        self,
+        call: &Call,
+        parts: Vec<CompletedPart>,
+    ) -> Result<OperationOutput, S3Error> {
         let bucket = call.bucket()?;
         let catalog = call.catalog();
         if let Some(size) = self.size {
             self.check_size(call, &parts, size).await?;
         }
         let Self { key, upload, checksum, condition, .. } = self;
-        let clients_key = encryption::OF_OBJECT.of(&call.request)?;
-        let asked = CompletionRequest { parts, checksum, condition, clients_key };
-        let receipt = catalog.uploads().complete(bucket, &key, upload, asked).await?;
+        let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
+        let completion = CompletionRequest { parts, checksum, condition, clients_key };
+        let receipt = catalog.uploads().complete(bucket, &key, upload, completion).await?;
         let mut xml = Xml::document("CompleteMultipartUploadResult");
         xml.text("Location", &reply::location(&call.request));
         xml.text("Bucket", bucket.name.as_str()).text("Key", key.as_str());
         xml.etag(&receipt.head.etag);
         reply::checksum_elements(&mut xml, &receipt.head.checksums);
-        let made = version::made(&receipt.head).map(|id| (VERSION_HEADER, id));
-        let end = expiration(bucket, &receipt.head).map(|end| (EXPIRATION_HEADER, end));
+        let version_header = version::created_id(&receipt.head).map(|id| (VERSION_HEADER, id));
+        let expiration_header = expiration(bucket, &receipt.head)
+            .map(|expiration_header| (EXPIRATION_HEADER, expiration_header));
         let encrypted = encryption::headers(receipt.head.encryption.as_deref(), &call.request);
-        let headers = made.into_iter().chain(end).chain(encrypted).collect();
-        Ok(Done { document: xml, served: receipt.served, headers })
+        let headers =
+            version_header.into_iter().chain(expiration_header).chain(encrypted).collect();
+        Ok(OperationOutput { document: xml, served: receipt.served, headers })
     }
 
     /// Checks the total size of the listed parts against `x-amz-mp-object-size`. The check is
@@ -146,7 +158,7 @@ impl CompleteMultipartUpload {
 }
 
 /// Parses the checksum and checksum type that the headers require of the assembled object.
-fn demanded(request: &Request) -> Result<Option<ExpectedChecksum>, S3Error> {
+fn expected_checksum(request: &Request) -> Result<Option<ExpectedChecksum>, S3Error> {
     let kind = checksum_kind(request)?;
     let mut sum = None;
     for algorithm in ChecksumAlgorithm::ALL {
@@ -200,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn etags_come_with_or_without_quotes() {
+    fn etags_may_be_quoted_or_unquoted() {
         let text = parts(
             "<Part><PartNumber>1</PartNumber><ETag>&quot;a&quot;</ETag></Part>\
              <Part><ETag>b</ETag><PartNumber>3</PartNumber><ChecksumCRC32>x</ChecksumCRC32>\
@@ -215,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn disorder_and_repetition_are_refused() {
+    fn unordered_or_duplicate_parts_are_rejected() {
         for order in ["2 1", "1 1"] {
             let text: String = order
                 .split(' ')

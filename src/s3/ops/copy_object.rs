@@ -12,7 +12,7 @@ use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
-use crate::s3::reply::slow::{self, Done, LateFailure};
+use crate::s3::reply::keepalive::{self, LateFailure, OperationOutput};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::conditions;
@@ -21,25 +21,25 @@ use crate::s3::xml::Xml;
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
-use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, copying};
-use super::locks;
+use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, run_copy};
+use super::lock_headers;
 use super::version::{self, VERSION_HEADER};
 
 /// The source of the copy's metadata (`x-amz-metadata-directive`).
 #[derive(Debug)]
-enum Directive {
+enum MetadataDirective {
     Copy,
     Replace(NewObject),
 }
 
 /// The source of the copy's tags (`x-amz-tagging-directive`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TagsFrom {
+enum TaggingDirective {
     Source,
     Request,
 }
 
-impl TagsFrom {
+impl TaggingDirective {
     /// Returns the settings of the copy. Copying the source's tags requires permission to read them
     /// and to set them on the target.
     fn settings(self, call: &Call, source: &ObjectSettings) -> Result<ObjectSettings, S3Error> {
@@ -47,8 +47,8 @@ impl TagsFrom {
         if self == Self::Request || source.tags.is_empty() {
             return Ok(settings);
         }
-        call.access.source()?.also(Action::GetObjectTagging, source)?;
-        call.access.target()?.may_tag_new(&source.tags)?;
+        call.access.source()?.check_action(Action::GetObjectTagging, source)?;
+        call.access.target()?.check_new_tags(&source.tags)?;
         Ok(ObjectSettings { tags: source.tags.clone(), ..settings })
     }
 }
@@ -59,8 +59,8 @@ pub(crate) struct CopyObject {
     /// The object to copy.
     pub(crate) source: CopySource,
     key: Key,
-    directive: Directive,
-    tags: TagsFrom,
+    directive: MetadataDirective,
+    tags: TaggingDirective,
     algorithm: Option<ChecksumAlgorithm>,
     /// The lock from the request. The source's lock is not copied.
     lock: ObjectLock,
@@ -72,25 +72,25 @@ pub(crate) struct CopyObject {
 
 impl CopyObject {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        version::refuse(request)?;
+        version::reject(request)?;
         let directive = match request.header("x-amz-metadata-directive") {
-            None | Some("COPY") => Directive::Copy,
-            Some("REPLACE") => Directive::Replace(headers::new_object(&request.headers)?),
+            None | Some("COPY") => MetadataDirective::Copy,
+            Some("REPLACE") => MetadataDirective::Replace(headers::new_object(&request.headers)?),
             Some(other) => {
                 let message = "Unknown metadata directive.";
                 return Err(S3Error::argument("x-amz-metadata-directive", other, message));
             }
         };
         let tags = match request.header("x-amz-tagging-directive") {
-            None | Some("COPY") => TagsFrom::Source,
-            Some("REPLACE") => TagsFrom::Request,
+            None | Some("COPY") => TaggingDirective::Source,
+            Some("REPLACE") => TaggingDirective::Request,
             Some(other) => {
                 let message = "Unknown tagging directive.";
                 return Err(S3Error::argument("x-amz-tagging-directive", other, message));
             }
         };
         if request.headers.contains_key("x-amz-copy-source-range") {
-            return Err(S3Error::header_not_served("x-amz-copy-source-range"));
+            return Err(S3Error::unsupported_header("x-amz-copy-source-range"));
         }
         let algorithm = request.header("x-amz-checksum-algorithm").map(|text| {
             let message = "Value for x-amz-checksum-algorithm header is invalid.";
@@ -98,32 +98,32 @@ impl CopyObject {
             algorithm.ok_or_else(|| S3Error::with(Code::InvalidRequest, message))
         });
         let (source, key) = (CopySource::parse(request)?, request.key()?);
-        let condition = conditions::of_write(&request.headers)?;
-        let (algorithm, lock) = (algorithm.transpose()?, locks::asked(request)?);
+        let condition = conditions::parse_write(&request.headers)?;
+        let (algorithm, lock) = (algorithm.transpose()?, lock_headers::from_headers(request)?);
         let class = headers::class(&request.headers)?;
         Ok(Self { source, key, directive, tags, algorithm, lock, class, condition })
     }
 
     /// Returns whether the copy takes its tags from the request.
     pub(crate) fn sets_tags(&self) -> bool {
-        self.tags == TagsFrom::Request
+        self.tags == TaggingDirective::Request
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let onto_itself = call.access.is_onto_itself();
+        let is_self_copy = call.access.is_self_copy();
         let restores = self.source.version.is_some();
         // A storage class in the request counts as a change, because it asks for the object to be
         // rewritten.
         let changes_encryption = encryption::may_change(&call)?;
         let changes_nothing = !restores && self.class.is_none() && !changes_encryption;
-        if onto_itself && changes_nothing && matches!(self.directive, Directive::Copy) {
+        if is_self_copy && changes_nothing && matches!(self.directive, MetadataDirective::Copy) {
             let message = "This copy request is illegal because it is trying to copy an object \
                            to itself without changing the object's metadata, storage class, \
                            website redirect location or encryption attributes.";
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let lock = self.lock;
-        locks::check(&call, &NewObject { lock, ..NewObject::default() })?;
+        lock_headers::check(&call, &NewObject { lock, ..NewObject::default() })?;
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let reader = self.source.open(&call).await?;
         if reader.head.size > BODY_BYTES_MAX {
@@ -133,31 +133,31 @@ impl CopyObject {
         }
         let settings = self.tags.settings(&call, &reader.head.settings)?;
         let encryption =
-            encryption::of_copy(&call, &self.key, reader.head.encryption.as_deref()).await?;
-        let announced = encryption::headers(encryption.as_deref(), &call.request);
-        let own = call.clone();
+            encryption::for_copy(&call, &self.key, reader.head.encryption.as_deref()).await?;
+        let early_headers = encryption::headers(encryption.as_deref(), &call.request);
+        let owned_call = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
-        let work = copying(call.clone(), reader.head.size, async move {
+        let work = run_copy(call.clone(), reader.head.size, async move {
             // Decide whether the metadata can be replaced without copying the data. A sloppy bucket
             // never shares data: two writes that reference the same extent could both be superseded
             // and later reappear, so only one write may reference each extent.
-            let class = self.class.unwrap_or(own.bucket()?.settings.class);
-            let keeps_bytes = onto_itself
+            let class = self.class.unwrap_or(owned_call.bucket()?.settings.class);
+            let reuses_data = is_self_copy
                 && reader.head.class == class
                 && self.algorithm.is_none()
                 && encryption.is_none()
                 && self.condition.is_always()
                 // A source condition was checked against the opened object, which may have been
                 // overwritten since.
-                && !conditions::has_copy_source(&own.request.headers)
-                && own.catalog().may_share_bytes(own.bucket()?);
+                && !conditions::has_copy_source(&owned_call.request.headers)
+                && owned_call.catalog().may_share_bytes(owned_call.bucket()?);
             let replaced = match &self.directive {
-                Directive::Replace(object) if keeps_bytes => {
-                    let (permit, headers) = (own.access.source()?, object.headers.clone());
+                MetadataDirective::Replace(object) if reuses_data => {
+                    let (permit, headers) = (owned_call.access.source()?, object.headers.clone());
                     // Use the current tags, which may have changed since the source was opened.
-                    let (tags, copier) = (self.tags, own.clone());
-                    let change = move |standing: &ObjectSettings| tags.settings(&copier, standing);
-                    permit.replace_headers(own.catalog(), &self.key, headers, change).await?
+                    let (tags, copier) = (self.tags, owned_call.clone());
+                    let change = move |current: &ObjectSettings| tags.settings(&copier, current);
+                    permit.replace_headers(owned_call.catalog(), &self.key, headers, change).await?
                 }
                 _ => None,
             };
@@ -165,27 +165,33 @@ impl CopyObject {
                 Some(receipt) => receipt,
                 None => {
                     let object = match self.directive {
-                        Directive::Copy => {
+                        MetadataDirective::Copy => {
                             NewObject { headers: reader.head.headers.clone(), ..Default::default() }
                         }
-                        Directive::Replace(object) => object,
+                        MetadataDirective::Replace(object) => object,
                     };
                     let class = Some(class);
                     let object = NewObject { settings, lock, class, encryption, ..object };
-                    let how = (self.algorithm, self.condition);
-                    Box::pin(copy(&own, reader, self.key, object, how)).await?
+                    let options = (self.algorithm, self.condition);
+                    Box::pin(copy(&owned_call, reader, self.key, object, options)).await?
                 }
             };
-            let made = version::made(&receipt.head).map(|id| (VERSION_HEADER, id));
+            let version_header = version::created_id(&receipt.head).map(|id| (VERSION_HEADER, id));
             let source = source.map(|id| (SOURCE_VERSION_HEADER, id));
-            let end = expiration(own.bucket()?, &receipt.head).map(|end| (EXPIRATION_HEADER, end));
+            let expiration_header = expiration(owned_call.bucket()?, &receipt.head)
+                .map(|expiration_header| (EXPIRATION_HEADER, expiration_header));
             let encrypted = receipt.head.encryption.as_deref();
-            let encrypted = encryption::headers(encrypted, &own.request);
-            let headers = made.into_iter().chain(source).chain(end).chain(encrypted).collect();
+            let encrypted = encryption::headers(encrypted, &owned_call.request);
+            let headers = version_header
+                .into_iter()
+                .chain(source)
+                .chain(expiration_header)
+                .chain(encrypted)
+                .collect();
             let (document, served) = render(&receipt);
-            Ok(Done { document, served, headers })
+            Ok(OperationOutput { document, served, headers })
         });
-        slow::answer(&call, LateFailure::BrokenOff, announced, work).await
+        keepalive::respond(&call, LateFailure::Abort, early_headers, work).await
     }
 }
 
@@ -196,16 +202,20 @@ async fn copy(
     object: NewObject,
     (algorithm, condition): (Option<ChecksumAlgorithm>, WriteCondition),
 ) -> Result<PutReceipt, S3Error> {
-    let mut body = CopyBody::new(&reader, 0..reader.head.size, compute(&reader.head, algorithm));
+    let mut body =
+        CopyBody::new(&reader, 0..reader.head.size, checksum_algorithms(&reader.head, algorithm));
     Ok(call.catalog().put_object(call.bucket()?, key, object, condition, &mut body).await?)
 }
 
 /// Returns the checksums to compute for the copy: the requested algorithm, or otherwise those of
 /// the source. The values must be recomputed, because the copy does not preserve part boundaries.
-fn compute(head: &ObjectRecord, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumAlgorithm> {
-    match asked {
+fn checksum_algorithms(
+    record: &ObjectRecord,
+    requested: Option<ChecksumAlgorithm>,
+) -> Vec<ChecksumAlgorithm> {
+    match requested {
         Some(algorithm) => vec![algorithm],
-        None => head.checksums.iter().map(|sum| sum.algorithm).collect(),
+        None => record.checksums.iter().map(|sum| sum.algorithm).collect(),
     }
 }
 

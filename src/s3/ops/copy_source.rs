@@ -21,7 +21,7 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
 use crate::s3::percent;
-use crate::s3::request::conditions::{self, Verdict};
+use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::{Request, to_key};
 use crate::types::Key;
 
@@ -54,7 +54,7 @@ impl CopySource {
     /// Returns `InvalidArgument` if the header is malformed.
     pub(super) fn parse(request: &Request) -> Result<Self, S3Error> {
         let raw = request.header("x-amz-copy-source").unwrap_or_default();
-        let wrong = |message: &'static str| S3Error::argument("x-amz-copy-source", raw, message);
+        let invalid = |message: &'static str| S3Error::argument("x-amz-copy-source", raw, message);
         let (path, version) = match raw.split_once("?versionId=") {
             Some((path, version)) => (path, Some(version)),
             None => (raw, None),
@@ -62,11 +62,11 @@ impl CopySource {
         let version = version.map(version::parse).transpose()?;
         // In this header, `+` is a space, as in a query.
         let path =
-            percent::decode_query(path).map_err(|_| wrong("Invalid copy source encoding"))?;
+            percent::decode_query(path).map_err(|_| invalid("Invalid copy source encoding"))?;
         let path = path.strip_prefix('/').unwrap_or(&path);
         let named =
             path.split_once('/').filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty());
-        let (bucket, key) = named.ok_or_else(|| wrong("Invalid copy source bucket name"))?;
+        let (bucket, key) = named.ok_or_else(|| invalid("Invalid copy source bucket name"))?;
         Ok(Self { bucket: bucket.to_owned(), key: to_key(key)?, version })
     }
 
@@ -86,10 +86,18 @@ impl CopySource {
             _ => error,
         })?;
         let found = (call.access.source()?, &self.key);
-        encryption::open(call, found, &mut reader.head.encryption, &encryption::OF_SOURCE).await?;
-        match conditions::of_copy_source(&call.request.headers, &reader.head) {
-            Verdict::Holds => Ok(reader),
-            Verdict::Failed | Verdict::NotModified => Err(Code::PreconditionFailed.into()),
+        encryption::unwrap_key(
+            call,
+            found,
+            &mut reader.head.encryption,
+            &encryption::SOURCE_KEY_HEADERS,
+        )
+        .await?;
+        match conditions::evaluate_copy_source(&call.request.headers, &reader.head) {
+            ConditionResult::Satisfied => Ok(reader),
+            ConditionResult::Failed | ConditionResult::NotModified => {
+                Err(Code::PreconditionFailed.into())
+            }
         }
     }
 }
@@ -98,7 +106,7 @@ impl CopySource {
 pub(super) struct CopyBody {
     bytes: ByteStream,
     length: u64,
-    seen: u64,
+    bytes_read: u64,
     digests: Option<Digests>,
 }
 
@@ -114,14 +122,14 @@ impl CopyBody {
             0 => futures_util::stream::empty().boxed(),
             _ => reader.read(range),
         };
-        let digests = Some(Digests::new(compute).of_length(Some(length)));
-        Self { bytes, length, seen: 0, digests }
+        let digests = Some(Digests::new(compute).for_length(Some(length)));
+        Self { bytes, length, bytes_read: 0, digests }
     }
 }
 
 /// Runs `work`, which copies `bytes` bytes, on the bulk runtime if the copy is large. The HTTP
 /// layer cannot make this choice, because a copy request does not declare a length.
-pub(super) async fn copying<T: Send + 'static>(
+pub(super) async fn run_copy<T: Send + 'static>(
     call: Call,
     bytes: u64,
     work: impl Future<Output = Result<T, S3Error>> + Send + 'static,
@@ -130,14 +138,15 @@ pub(super) async fn copying<T: Send + 'static>(
     if !is_bulk(Some(bytes)) {
         return work.await;
     }
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     // The send fails if the client has disconnected, and the result is then not needed.
-    let task = async move { drop(tell.send(work.await)) }.in_current_span();
+    let task = async move { drop(sender.send(work.await)) }.in_current_span();
     let _task = call.catalog().coordinator().site().tasks.spawn_bulk("copy", Box::pin(task));
     // If the task ended without a result, it may already have written the object record.
     let reason =
         || "the copy was interrupted, possibly because the node is shutting down".to_owned();
-    told.await
+    receiver
+        .await
         .map_err(|_| CatalogError::Unavailable { outcome: Outcome::Unknown, reason: reason() })?
 }
 
@@ -148,26 +157,27 @@ impl BodySource for CopyBody {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        let Some(piece) = self.bytes.next().await else { return Ok(None) };
+        let Some(buffer) = self.bytes.next().await else { return Ok(None) };
         // Preserve the error code, so that a failure of the source is not reported as a bad request
         // body.
-        let piece = piece.map_err(|error: CatalogError| S3Error::from(error).rejected())?;
-        self.seen += piece.len() as u64;
+        let buffer =
+            buffer.map_err(|error: CatalogError| S3Error::from(error).into_body_error())?;
+        self.bytes_read += buffer.len() as u64;
         if let Some(digests) = &mut self.digests {
-            digests.update(&piece);
+            digests.update(&buffer);
         }
-        Ok(Some(piece))
+        Ok(Some(buffer))
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        let whole = self.seen == self.length;
-        let digests = self.digests.take().filter(|_| whole);
-        let cut = || {
+        let is_complete = self.bytes_read == self.length;
+        let digests = self.digests.take().filter(|_| is_complete);
+        let truncated = || {
             S3Error::with(
                 Code::InternalError,
                 "The source object ended before its expected length.",
             )
         };
-        Ok(digests.ok_or_else(cut).map_err(S3Error::rejected)?.finish())
+        Ok(digests.ok_or_else(truncated).map_err(S3Error::into_body_error)?.finish())
     }
 }

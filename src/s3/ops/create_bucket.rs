@@ -13,25 +13,25 @@ use crate::replication::Level;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::features::acl::{self, Wish};
+use crate::s3::features::acl::{self, RequestedAcl};
 use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::headers;
-use crate::s3::xml::{self, Shape};
+use crate::s3::xml::{self, Schema};
 
 use super::ownership_controls;
 
 const OWNERSHIP: &str = "x-amz-object-ownership";
 /// Size limit for a `CreateBucketConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "CreateBucketConfiguration",
     &[
-        Shape::text("LocationConstraint"),
-        Shape::of("Tags", &[tagging::TAG.list()]),
-        Shape::unserved("Location"),
-        Shape::unserved("Bucket"),
+        Schema::text("LocationConstraint"),
+        Schema::of("Tags", &[tagging::TAG.repeated()]),
+        Schema::unsupported("Location"),
+        Schema::unsupported("Bucket"),
     ],
 );
 
@@ -41,7 +41,7 @@ pub(crate) struct CreateBucket {
     name: BucketName,
     level: Option<Level>,
     n: Option<u8>,
-    wish: Wish,
+    requested_acl: RequestedAcl,
     ownership: Option<Ownership>,
     locking: ObjectLocking,
 }
@@ -56,40 +56,44 @@ impl CreateBucket {
         let level = headers::level(&request.headers)?;
         let ownership = match request.header(OWNERSHIP) {
             None => None,
-            Some(text) => Some(ownership_controls::named(text).ok_or_else(|| {
+            Some(text) => Some(ownership_controls::parse_ownership(text).ok_or_else(|| {
                 S3Error::argument(OWNERSHIP, text, "Invalid x-amz-object-ownership header")
             })?),
         };
-        let (wish, n) = (Wish::of_headers(&request.headers)?, headers::copies(&request.headers)?);
+        let (requested_acl, n) = (
+            RequestedAcl::from_headers(&request.headers)?,
+            headers::replication_factor(&request.headers)?,
+        );
         let locking = match request.header("x-amz-bucket-object-lock-enabled") {
             Some(value) if value.eq_ignore_ascii_case("true") => ObjectLocking::On,
             _ => ObjectLocking::Off,
         };
-        Ok(Self { name, level, n, wish, ownership, locking })
+        Ok(Self { name, level, n, requested_acl, ownership, locking })
     }
 
     /// Returns the initial settings of the bucket.
     fn settings(&self, owner: &OwnerId, directory: &Registry) -> Result<BucketSettings, S3Error> {
-        let acl = match &self.wish {
-            Wish::Nothing => None,
-            Wish::Canned(canned) => canned.list(owner, owner),
-            Wish::Listed(grants) => {
+        let acl = match &self.requested_acl {
+            RequestedAcl::Unspecified => None,
+            RequestedAcl::Canned(canned) => canned.list(owner, owner),
+            RequestedAcl::Grants(grants) => {
                 acl::check_grantees(grants, &[owner], directory)?;
                 Some(Acl(grants.clone()))
             }
         };
         if let Some(ownership) = self.ownership {
-            ownership_controls::check_list(ownership, acl.as_ref(), owner)?;
+            ownership_controls::check_acl_compatible(ownership, acl.as_ref(), owner)?;
         }
         Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let here = &call.shared.region;
-        let signed = auth::signed_region(&call.request).filter(|_| call.shared.takes_any_region);
-        let Configuration { tags, location } = configuration(&document, signed.unwrap_or(here))?;
-        let region = location.as_deref().unwrap_or(here);
+        let local_region = &call.shared.region;
+        let signed = auth::signed_region(&call.request).filter(|_| call.shared.accepts_any_region);
+        let Configuration { tags, location } =
+            configuration(&document, signed.unwrap_or(local_region))?;
+        let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.directory())?;
         let settings = Arc::new(BucketSettings { tags, ..settings });
@@ -97,7 +101,7 @@ impl CreateBucket {
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
-        let wanted = Wanted {
+        let requested = Wanted {
             name: name.clone(),
             owner,
             level: chosen,
@@ -105,11 +109,11 @@ impl CreateBucket {
             locking,
             settings: Arc::clone(settings),
         };
-        match call.directory().create_bucket(wanted).await {
+        match call.directory().create_bucket(requested).await {
             Ok(_) => {}
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
-            Err(RegistryError::BucketOwned) if !is_alike(&call, name, settings) => {
+            Err(RegistryError::BucketOwned) if !same_access_and_tags(&call, name, settings) => {
                 return Err(Code::BucketAlreadyExists.into());
             }
             Err(RegistryError::BucketOwned)
@@ -123,13 +127,13 @@ impl CreateBucket {
 }
 
 /// Returns whether the existing bucket has the requested ACL, object ownership and tags.
-fn is_alike(call: &Call, name: &BucketName, wanted: &BucketSettings) -> bool {
-    let there = call.directory().bucket(name.as_str());
-    there.is_none_or(|there| {
+fn same_access_and_tags(call: &Call, name: &BucketName, requested: &BucketSettings) -> bool {
+    let existing = call.directory().bucket(name.as_str());
+    existing.is_none_or(|existing| {
         let same_ownership =
-            wanted.ownership.is_none_or(|_| there.settings.ownership == wanted.ownership);
-        let same_tags = wanted.tags.is_empty() || there.settings.tags == wanted.tags;
-        there.settings.acl == wanted.acl && same_ownership && same_tags
+            requested.ownership.is_none_or(|_| existing.settings.ownership == requested.ownership);
+        let same_tags = requested.tags.is_empty() || existing.settings.tags == requested.tags;
+        existing.settings.acl == requested.acl && same_ownership && same_tags
     })
 }
 
@@ -138,10 +142,10 @@ fn same_settings(
     name: &BucketName,
     (level, n, locking): (Option<Level>, Option<u8>, ObjectLocking),
 ) -> bool {
-    call.directory().bucket(name.as_str()).is_none_or(|there| {
-        let same_locking = there.lock.is_some() == (locking == ObjectLocking::On);
-        let same_level = level.is_none_or(|level| there.level == level);
-        same_locking && same_level && n.is_none_or(|n| there.n == n)
+    call.directory().bucket(name.as_str()).is_none_or(|existing| {
+        let same_locking = existing.lock.is_some() == (locking == ObjectLocking::On);
+        let same_level = level.is_none_or(|level| existing.level == level);
+        same_locking && same_level && n.is_none_or(|n| existing.n == n)
     })
 }
 
@@ -159,7 +163,7 @@ pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configurati
         return Ok(Configuration::default());
     }
     let root = xml::parse(document, &SHAPE)?;
-    let tags = root.all("Tags").next().map(|tags| tagging::of_set(tags, BUCKET_TAGS_MAX));
+    let tags = root.all("Tags").next().map(|tags| tagging::from_tag_set(tags, BUCKET_TAGS_MAX));
     let tags = tags.transpose()?.unwrap_or_default();
     let location = root.child("LocationConstraint").unwrap_or_default().trim();
     // `EU` is the legacy AWS name for `eu-west-1`.
@@ -184,12 +188,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_bucket_may_have_tags_and_lies_here() {
+    fn a_configuration_may_have_tags_and_must_name_the_local_region() {
         let tags = "<Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags>";
-        let here = "<LocationConstraint>here</LocationConstraint>";
+        let local_region = "<LocationConstraint>here</LocationConstraint>";
 
         assert_eq!(read(""), Ok(0));
-        assert_eq!(read(&format!("{here}{tags}")), Ok(1));
+        assert_eq!(read(&format!("{local_region}{tags}")), Ok(1));
         assert_eq!(
             read("<LocationConstraint>there</LocationConstraint>"),
             Err("InvalidLocationConstraint")

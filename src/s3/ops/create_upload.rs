@@ -12,8 +12,8 @@ use crate::s3::request::headers;
 use crate::s3::xml::Xml;
 use crate::types::Key;
 
-use super::bucket_lifecycle::tell_abortion;
-use super::locks;
+use super::bucket_lifecycle::add_abort_headers;
+use super::lock_headers;
 
 /// The parameters of CreateMultipartUpload.
 #[derive(Debug)]
@@ -26,21 +26,21 @@ impl CreateMultipartUpload {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let mut object = headers::new_object(&request.headers)?;
         object.checksum = checksum(request)?;
-        object.lock = locks::asked(request)?;
+        object.lock = lock_headers::from_headers(request)?;
         Ok(Self { key: request.key()?, object })
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { key, object } = self;
-        locks::check(&call, &object)?;
+        lock_headers::check(&call, &object)?;
         let settings = call.access.new_object.clone();
-        let encryption = encryption::new(&call, &key).await?;
+        let encryption = encryption::for_new_object(&call, &key).await?;
         let encrypted = encryption::headers(encryption.as_deref(), &call.request);
         let policy_headers = Some(upload_creation::policy_headers(&call.request));
         let object = NewObject { settings, encryption, policy_headers, ..object };
         let bucket = call.bucket()?;
         let checksum = object.checksum;
-        let begun = call.shared.clock.wall();
+        let initiated = call.shared.clock.wall();
         let (upload, served) = call.catalog().uploads().create(bucket, key.clone(), object).await?;
         let mut xml = Xml::document("InitiateMultipartUploadResult");
         xml.text("Bucket", bucket.name.as_str()).text("Key", key.as_str());
@@ -50,7 +50,7 @@ impl CreateMultipartUpload {
         for (name, value) in encrypted {
             reply::set(&mut reply, name, &value);
         }
-        tell_abortion(&mut reply, bucket, (key.as_str(), begun));
+        add_abort_headers(&mut reply, bucket, (key.as_str(), initiated));
         if let Some((algorithm, kind)) = checksum {
             reply::set(&mut reply, "x-amz-checksum-algorithm", body::algorithm_name(algorithm));
             reply::set(&mut reply, "x-amz-checksum-type", reply::kind_name(kind));
@@ -76,7 +76,7 @@ pub(super) fn checksum_kind(request: &Request) -> Result<Option<ChecksumKind>, S
 }
 
 /// Returns the checksum type that S3 uses for `algorithm` by default.
-fn usual_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
+fn default_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
     match algorithm.allows(ChecksumKind::Composite) {
         true => ChecksumKind::Composite,
         false => ChecksumKind::FullObject,
@@ -103,7 +103,7 @@ fn checksum(request: &Request) -> Result<Option<(ChecksumAlgorithm, ChecksumKind
              types: [{valid}]"
         ))
     })?;
-    let kind = kind.unwrap_or(usual_kind(algorithm));
+    let kind = kind.unwrap_or(default_kind(algorithm));
     if !algorithm.allows(kind) {
         return Err(invalid(format!(
             "The {} checksum type cannot be used with the {} checksum algorithm.",

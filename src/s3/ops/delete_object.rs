@@ -11,7 +11,7 @@ use crate::s3::request::Request;
 use crate::s3::request::conditions;
 use crate::types::Key;
 
-use super::locks;
+use super::lock_headers;
 use super::version::{self, VERSION_HEADER};
 
 /// The parameters of DeleteObject.
@@ -24,8 +24,8 @@ pub(crate) struct DeleteObject {
 impl DeleteObject {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let deletion = DeletionRequest {
-            version: version::asked(request)?,
-            condition: conditions::of_delete(&request.headers)?,
+            version: version::requested(request)?,
+            condition: conditions::parse_delete(&request.headers)?,
             ..DeletionRequest::default()
         };
         Ok(Self { key: request.key()?, deletion })
@@ -35,7 +35,7 @@ impl DeleteObject {
         let Self { key, deletion } = self;
         let (condition, version) = (&deletion.condition, deletion.version);
         call.access.check_condition(call.catalog(), &key, condition, version).await?;
-        let bypass = locks::bypass(&call, key.as_str(), deletion.version);
+        let bypass = lock_headers::bypass(&call, key.as_str(), deletion.version);
         let deletion = DeletionRequest { bypass, ..deletion };
         let removal = call.catalog().delete_object(call.bucket()?, &key, deletion).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);

@@ -11,31 +11,31 @@ use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
-use crate::s3::request::conditions::likeness;
+use crate::s3::request::conditions::match_attributes;
 use crate::s3::request::{Request, to_key};
-use crate::s3::xml::{self, Element, Shape, Xml};
+use crate::s3::xml::{self, Element, Schema, Xml};
 
-use super::locks;
+use super::lock_headers;
 use super::version;
 
 const KEYS_MAX: usize = 1000;
 /// Size limit for the document. It fits 1,000 fully escaped keys of 1,024 bytes with their markup.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "Delete",
     &[
-        Shape::text("Quiet"),
-        Shape::of(
+        Schema::text("Quiet"),
+        Schema::of(
             "Object",
             &[
-                Shape::text("Key"),
-                Shape::text("VersionId"),
-                Shape::text("ETag"),
-                Shape::text("LastModifiedTime"),
-                Shape::text("Size"),
+                Schema::text("Key"),
+                Schema::text("VersionId"),
+                Schema::text("ETag"),
+                Schema::text("LastModifiedTime"),
+                Schema::text("Size"),
             ],
         )
-        .list(),
+        .repeated(),
     ],
 );
 /// Number of keys that are deleted concurrently.
@@ -45,18 +45,18 @@ const CONCURRENCY: usize = 16;
 #[derive(Debug)]
 pub(crate) struct DeleteObjects;
 
-pub(super) struct Victim {
+pub(super) struct DeleteEntry {
     key: String,
     version: Option<VersionId>,
     /// The required ETag, exactly as the client sent it.
     etag: Option<String>,
     condition: WriteCondition,
-    refusal: Option<S3Error>,
+    parse_error: Option<S3Error>,
 }
 
 /// The result of deleting one entry.
-struct Deleted {
-    victim: Victim,
+struct EntryResult {
+    entry: DeleteEntry,
     result: Result<DeletionResult, S3Error>,
 }
 
@@ -66,18 +66,19 @@ impl DeleteObjects {
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
-        if !body.promise.has_checksum() {
+        if !body.declared.has_checksum() {
             let message = "Missing required header for this request: Content-MD5";
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let (victims, quiet) = parse(&document)?;
-        let deleted = stream::iter(by_key(victims)).map(|victims| delete_in_turn(&call, victims));
+        let (entries, quiet) = parse(&document)?;
+        let deleted =
+            stream::iter(group_by_key(entries)).map(|entries| delete_sequentially(&call, entries));
         let deleted = deleted.buffer_unordered(CONCURRENCY).flat_map(stream::iter);
-        let deleted: BTreeMap<usize, Deleted> = deleted.collect().await;
+        let deleted: BTreeMap<usize, EntryResult> = deleted.collect().await;
         let mut xml = Xml::document("DeleteResult");
         let mut worst = None;
-        for Deleted { victim, result } in deleted.into_values() {
+        for EntryResult { entry, result } in deleted.into_values() {
             match result {
                 Ok(removal) => {
                     let served = removal.served;
@@ -85,12 +86,12 @@ impl DeleteObjects {
                     let before = worst.is_some_and(|worst: ServiceLevel| worst.degraded);
                     worst = Some(ServiceLevel { degraded: served.degraded || before, ..served });
                     if !quiet {
-                        tell_deleted(&mut xml, &victim, &removal);
+                        write_deleted(&mut xml, &entry, &removal);
                     }
                 }
                 Err(error) => {
                     xml.open("Error");
-                    name(&mut xml, &victim);
+                    write_key_and_version(&mut xml, &entry);
                     xml.text("Code", error.code.text()).text("Message", &error.message).close();
                 }
             }
@@ -103,9 +104,9 @@ impl DeleteObjects {
     }
 }
 
-fn tell_deleted(xml: &mut Xml, victim: &Victim, removal: &DeletionResult) {
+fn write_deleted(xml: &mut Xml, entry: &DeleteEntry, removal: &DeletionResult) {
     xml.open("Deleted");
-    name(xml, victim);
+    write_key_and_version(xml, entry);
     if removal.is_marker {
         let marker = removal.version.map(|version| version.to_string()).unwrap_or_default();
         xml.value("DeleteMarker", true).text("DeleteMarkerVersionId", &marker);
@@ -113,100 +114,104 @@ fn tell_deleted(xml: &mut Xml, victim: &Victim, removal: &DeletionResult) {
     xml.close();
 }
 
-fn name(xml: &mut Xml, victim: &Victim) {
-    xml.text("Key", &victim.key);
-    if let Some(version) = &victim.version {
+fn write_key_and_version(xml: &mut Xml, entry: &DeleteEntry) {
+    xml.text("Key", &entry.key);
+    if let Some(version) = &entry.version {
         xml.text("VersionId", &version.to_string());
     }
 }
 
 /// Groups the entries by key. Each group is indexed by position in the document.
-fn by_key(victims: Vec<Victim>) -> Vec<BTreeMap<usize, Victim>> {
-    let mut keys: BTreeMap<String, BTreeMap<usize, Victim>> = BTreeMap::new();
-    for (place, victim) in victims.into_iter().enumerate() {
-        keys.entry(victim.key.clone()).or_default().insert(place, victim);
+fn group_by_key(entries: Vec<DeleteEntry>) -> Vec<BTreeMap<usize, DeleteEntry>> {
+    let mut keys: BTreeMap<String, BTreeMap<usize, DeleteEntry>> = BTreeMap::new();
+    for (position, entry) in entries.into_iter().enumerate() {
+        keys.entry(entry.key.clone()).or_default().insert(position, entry);
     }
     keys.into_values().collect()
 }
 
 /// Deletes the entries of one key sequentially. Concurrent deletes of the same key would conflict
 /// and retry.
-async fn delete_in_turn(call: &Call, victims: BTreeMap<usize, Victim>) -> BTreeMap<usize, Deleted> {
+async fn delete_sequentially(
+    call: &Call,
+    entries: BTreeMap<usize, DeleteEntry>,
+) -> BTreeMap<usize, EntryResult> {
     let mut deleted = BTreeMap::new();
-    for (place, victim) in victims {
-        let result = try_delete(call, &victim).await;
-        deleted.insert(place, Deleted { victim, result });
+    for (position, entry) in entries {
+        let result = try_delete(call, &entry).await;
+        deleted.insert(position, EntryResult { entry, result });
     }
     deleted
 }
 
-async fn try_delete(call: &Call, victim: &Victim) -> Result<DeletionResult, S3Error> {
-    if let Some(refusal) = &victim.refusal {
-        return Err(refusal.clone());
+async fn try_delete(call: &Call, entry: &DeleteEntry) -> Result<DeletionResult, S3Error> {
+    if let Some(parse_error) = &entry.parse_error {
+        return Err(parse_error.clone());
     }
-    let key = to_key(&victim.key)?;
+    let key = to_key(&entry.key)?;
     let deletion = DeletionRequest {
-        version: victim.version,
-        condition: victim.condition.clone(),
-        bypass: locks::bypass(call, &victim.key, victim.version),
+        version: entry.version,
+        condition: entry.condition.clone(),
+        bypass: lock_headers::bypass(call, &entry.key, entry.version),
         ..DeletionRequest::default()
     };
-    let bucket = call.access.bucket_for(&victim.key, victim.version, victim.etag.as_deref())?;
-    let (condition, version) = (&victim.condition, victim.version);
+    let bucket = call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref())?;
+    let (condition, version) = (&entry.condition, entry.version);
     call.access.check_condition(call.catalog(), &key, condition, version).await?;
     Ok(call.catalog().delete_object(bucket, &key, deletion).await?)
 }
 
-pub(super) fn parse(document: &[u8]) -> Result<(Vec<Victim>, bool), S3Error> {
+pub(super) fn parse(document: &[u8]) -> Result<(Vec<DeleteEntry>, bool), S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     let quiet = root.child("Quiet").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-    let victims: Vec<Victim> = root.all("Object").map(victim).collect::<Result<_, _>>()?;
-    if victims.is_empty() || victims.len() > KEYS_MAX {
+    let entries: Vec<DeleteEntry> = root.all("Object").map(entry).collect::<Result<_, _>>()?;
+    if entries.is_empty() || entries.len() > KEYS_MAX {
         return Err(Code::MalformedXml.into());
     }
-    Ok((victims, quiet))
+    Ok((entries, quiet))
 }
 
-fn victim(object: &Element) -> Result<Victim, S3Error> {
+fn entry(object: &Element) -> Result<DeleteEntry, S3Error> {
     let key = object.child("Key").ok_or(Code::MalformedXml)?.to_owned();
     let version = object.child("VersionId").filter(|version| !version.is_empty());
     let child = |name| object.child(name);
-    let condition = likeness(child("ETag"), child("Size"), child("LastModifiedTime"));
+    let condition = match_attributes(child("ETag"), child("Size"), child("LastModifiedTime"));
     let version = version.map(version::parse).transpose();
-    let refusal = condition.as_ref().err().or(version.as_ref().err()).cloned();
+    let parse_error = condition.as_ref().err().or(version.as_ref().err()).cloned();
     let (condition, version) = (condition.unwrap_or_default(), version.unwrap_or_default());
     let etag = child("ETag").map(str::to_owned);
-    Ok(Victim { key, version, etag, condition, refusal })
+    Ok(DeleteEntry { key, version, etag, condition, parse_error })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{by_key, parse};
+    use super::{group_by_key, parse};
     use crate::catalog::{ExpectedAttributes, WriteCondition};
 
     #[test]
-    fn keys_keep_their_white_space_and_have_conditions_of_their_own() {
+    fn entries_preserve_whitespace_and_have_separate_conditions() {
         let text = b"<Delete><Quiet>true</Quiet><Object><Key> a </Key></Object>\
                      <Object><Key>b</Key><ETag>x</ETag></Object></Delete>";
 
-        let (victims, quiet) = parse(text).unwrap();
+        let (entries, quiet) = parse(text).unwrap();
 
         assert!(quiet);
-        assert_eq!(victims[0].key, " a ");
-        assert!(victims[0].condition.is_always() && victims[0].refusal.is_none());
-        let seen = ExpectedAttributes { etag: Some("x".into()), ..ExpectedAttributes::default() };
-        assert_eq!(victims[1].condition, WriteCondition::Like(seen));
+        assert_eq!(entries[0].key, " a ");
+        assert!(entries[0].condition.is_always() && entries[0].parse_error.is_none());
+        let expected =
+            ExpectedAttributes { etag: Some("x".into()), ..ExpectedAttributes::default() };
+        assert_eq!(entries[1].condition, WriteCondition::Like(expected));
     }
 
     #[test]
-    fn what_is_named_of_one_key_is_deleted_in_its_order() {
+    fn entries_of_one_key_stay_in_document_order() {
         let objects = ["b", "a", "b", "b"].map(|key| format!("<Object><Key>{key}</Key></Object>"));
-        let (victims, _) =
+        let (entries, _) =
             parse(format!("<Delete>{}</Delete>", objects.concat()).as_bytes()).unwrap();
 
-        let turns = by_key(victims).into_iter().map(|victims| victims.into_keys().collect());
+        let groups = group_by_key(entries).into_iter().map(|entries| entries.into_keys().collect());
 
-        assert_eq!(turns.collect::<Vec<Vec<usize>>>(), [vec![1], vec![0, 2, 3]]);
+        assert_eq!(groups.collect::<Vec<Vec<usize>>>(), [vec![1], vec![0, 2, 3]]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::request::router::DELETABLE;
+use crate::s3::request::router::DELETABLE_SETTINGS;
 
 /// The parameters of `DELETE /bucket?website` and `DELETE /bucket?replication`.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct DeleteBucketSetting {
 
 impl DeleteBucketSetting {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        let name = DELETABLE.into_iter().find(|name| request.query.has(name));
+        let name = DELETABLE_SETTINGS.into_iter().find(|name| request.query.has(name));
         Ok(Self { name: name.ok_or(Code::NotImplemented)? })
     }
 

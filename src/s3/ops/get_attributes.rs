@@ -23,7 +23,7 @@ const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass"
 #[derive(Debug)]
 pub(crate) struct GetObjectAttributes {
     key: Key,
-    wanted: Vec<&'static str>,
+    requested: Vec<&'static str>,
     max: usize,
     after: usize,
 }
@@ -31,65 +31,71 @@ pub(crate) struct GetObjectAttributes {
 impl GetObjectAttributes {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         check_version(request)?;
-        let mut wanted = Vec::new();
+        let mut requested = Vec::new();
         for value in request.headers.get_all("x-amz-object-attributes") {
             for name in value.to_str().unwrap_or_default().split(',').map(str::trim) {
                 let known = ATTRIBUTES.into_iter().find(|known| *known == name);
-                wanted.push(known.ok_or_else(|| {
+                requested.push(known.ok_or_else(|| {
                     let message = "Invalid attribute name specified.";
                     S3Error::argument("x-amz-object-attributes", name, message)
                 })?);
             }
         }
-        if wanted.is_empty() {
+        if requested.is_empty() {
             let message = "The x-amz-object-attributes header specifying the attributes to be \
                            retrieved is either missing or empty";
             return Err(S3Error::argument("x-amz-object-attributes", "", message));
         }
         let max = number(request, "x-amz-max-parts")?.unwrap_or(PAGE_MAX).min(PAGE_MAX);
         let after = number(request, "x-amz-part-number-marker")?.unwrap_or(0);
-        Ok(Self { key: request.key()?, wanted, max, after })
+        Ok(Self { key: request.key()?, requested, max, after })
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
-        let (mut head, served) = permit.head(call.catalog(), &self.key).await?;
-        permit.also(Action::GetObject, &head.settings)?;
+        let (mut record, served) = permit.read_record(call.catalog(), &self.key).await?;
+        permit.check_action(Action::GetObject, &record.settings)?;
         let found = (permit, &self.key);
-        encryption::open(&call, found, &mut head.encryption, &encryption::OF_OBJECT).await?;
+        encryption::unwrap_key(
+            &call,
+            found,
+            &mut record.encryption,
+            &encryption::OBJECT_KEY_HEADERS,
+        )
+        .await?;
         let mut xml = Xml::document("GetObjectAttributesResponse");
-        let wants = |name: &str| self.wanted.contains(&name);
+        let wants = |name: &str| self.requested.contains(&name);
         if wants("ETag") {
             // This is the only S3 document in which the ETag is not quoted.
-            xml.text("ETag", &head.etag);
+            xml.text("ETag", &record.etag);
         }
-        if wants("Checksum") && !head.checksums.is_empty() {
-            let checksums: Vec<_> = head.checksums.iter().map(without_count).collect();
+        if wants("Checksum") && !record.checksums.is_empty() {
+            let checksums: Vec<_> = record.checksums.iter().map(without_count).collect();
             xml.open("Checksum");
             reply::checksum_elements(&mut xml, &checksums);
             xml.close();
         }
-        if wants("ObjectParts") && !head.parts.is_empty() {
-            self.parts(&mut xml, &head);
+        if wants("ObjectParts") && !record.parts.is_empty() {
+            self.parts(&mut xml, &record);
         }
         if wants("StorageClass") {
-            xml.text("StorageClass", head.class.told().name());
+            xml.text("StorageClass", record.class.told().name());
         }
         if wants("ObjectSize") {
-            xml.value("ObjectSize", head.size);
+            xml.value("ObjectSize", record.size);
         }
         let mut reply = reply::xml(xml);
-        reply::last_modified(&mut reply, head.modified);
-        version::tell(&mut reply, &head);
+        reply::last_modified(&mut reply, record.modified);
+        version::add_header(&mut reply, &record);
         reply::served(&mut reply, served);
         Ok(reply)
     }
 
-    fn parts(&self, xml: &mut Xml, head: &ObjectRecord) {
-        let later = head.parts.iter().filter(|part| usize::from(part.number) > self.after);
+    fn parts(&self, xml: &mut Xml, record: &ObjectRecord) {
+        let later = record.parts.iter().filter(|part| usize::from(part.number) > self.after);
         let page: Vec<_> = later.clone().take(self.max).collect();
         let last = page.last().map_or(self.after, |part| usize::from(part.number));
-        xml.open("ObjectParts").value("PartsCount", head.parts.len());
+        xml.open("ObjectParts").value("PartsCount", record.parts.len());
         xml.value("PartNumberMarker", self.after).value("NextPartNumberMarker", last);
         xml.value("MaxParts", self.max).value("IsTruncated", later.count() > page.len());
         // AWS lists only the parts that have checksums.
@@ -113,6 +119,6 @@ fn without_count(sum: &Checksum) -> Checksum {
 
 fn number(request: &Request, name: &str) -> Result<Option<usize>, S3Error> {
     let Some(text) = request.header(name) else { return Ok(None) };
-    let wrong = || S3Error::argument(name, text, format!("{name} must be a number"));
-    text.parse().map(Some).map_err(|_| wrong())
+    let invalid = || S3Error::argument(name, text, format!("{name} must be a number"));
+    text.parse().map(Some).map_err(|_| invalid())
 }

@@ -17,13 +17,13 @@ use crate::s3::features::encryption;
 use crate::s3::metrics;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::request::conditions::{self, Verdict};
+use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::headers::CLASS_HEADER;
-use crate::s3::request::range::{self, Asked};
+use crate::s3::request::range::{self, RequestedRange};
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
-use super::locks;
+use super::lock_headers;
 use super::upload_part::part_number;
 use super::version;
 
@@ -92,8 +92,14 @@ impl GetObject {
         let permit = call.access.target()?;
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);
-        encryption::open(&call, found, &mut reader.head.encryption, &encryption::OF_OBJECT).await?;
-        let (mut reply, range) = self.head_reply(&call, &reader.head)?;
+        encryption::unwrap_key(
+            &call,
+            found,
+            &mut reader.head.encryption,
+            &encryption::OBJECT_KEY_HEADERS,
+        )
+        .await?;
+        let (mut reply, range) = self.response_headers(&call, &reader.head)?;
         reply::served(&mut reply, reader.served);
         if !range.is_empty() {
             *reply.body_mut() = read(&reader, range).await?;
@@ -105,10 +111,10 @@ impl GetObject {
     ///
     /// # Errors
     /// Returns `PreconditionFailed`, `InvalidRange`, `InvalidPartNumber` or `InvalidRequest`.
-    pub(super) fn head_reply(
+    pub(super) fn response_headers(
         &self,
         call: &Call,
-        head: &ObjectRecord,
+        record: &ObjectRecord,
     ) -> Result<(Reply, Range<u64>), S3Error> {
         // With overrides, an anonymous link could make a browser render a stored image as an HTML
         // page.
@@ -118,23 +124,23 @@ impl GetObject {
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let permit = call.access.target()?;
-        match conditions::of_read(&call.request.headers, head) {
-            Verdict::Holds => {}
-            Verdict::Failed => return Err(Code::PreconditionFailed.into()),
-            Verdict::NotModified => {
+        match conditions::evaluate_read(&call.request.headers, record) {
+            ConditionResult::Satisfied => {}
+            ConditionResult::Failed => return Err(Code::PreconditionFailed.into()),
+            ConditionResult::NotModified => {
                 let mut reply = reply::empty(StatusCode::NOT_MODIFIED);
-                self.describe(&mut reply, head, permit);
+                self.add_object_headers(&mut reply, record, permit);
                 return Ok((reply, 0..0));
             }
         }
-        let selection = self.select(&call.request, head)?;
+        let selection = self.select(&call.request, record)?;
         let mut reply = reply::empty(selection.status);
-        self.describe(&mut reply, head, permit);
-        encryption::tell(&mut reply, head.encryption.as_deref(), &call.request);
+        self.add_object_headers(&mut reply, record, permit);
+        encryption::add_headers(&mut reply, record.encryption.as_deref(), &call.request);
         let Range { start, end } = selection.range;
         reply::set(&mut reply, "content-length", &(end - start).to_string());
         if selection.status == StatusCode::PARTIAL_CONTENT {
-            let text = format!("bytes {start}-{}/{}", end - 1, head.size);
+            let text = format!("bytes {start}-{}/{}", end - 1, record.size);
             reply::set(&mut reply, "content-range", &text);
         }
         if let Some(parts) = selection.parts {
@@ -143,96 +149,96 @@ impl GetObject {
         if self.checksum_mode == ChecksumMode::Enabled {
             reply::checksums(&mut reply, &selection.checksums);
         }
-        let tags = head.settings.tags.len();
-        if tags > 0 && permit.also(Action::GetObjectTagging, &head.settings).is_ok() {
+        let tags = record.settings.tags.len();
+        if tags > 0 && permit.check_action(Action::GetObjectTagging, &record.settings).is_ok() {
             reply::set(&mut reply, "x-amz-tagging-count", &tags.to_string());
         }
         // The expiration header applies only to the current version.
-        let bucket = permit.bucket_to_search();
+        let bucket = permit.bucket_for_lookup();
         if permit.version().is_none()
-            && let Some(expiration) = expiration(bucket, head)
+            && let Some(expiration) = expiration(bucket, record)
         {
             reply::set(&mut reply, EXPIRATION_HEADER, &expiration);
         }
         Ok((reply, start..end))
     }
 
-    fn describe(&self, reply: &mut Reply, head: &ObjectRecord, permit: &Permit) {
+    fn add_object_headers(&self, reply: &mut Reply, record: &ObjectRecord, permit: &Permit) {
         reply::set(reply, "content-type", "binary/octet-stream");
-        for (name, value) in &head.headers {
+        for (name, value) in &record.headers {
             reply::set_stored(reply, name, value);
         }
-        reply::etag(reply, &head.etag);
-        reply::last_modified(reply, head.modified);
+        reply::etag(reply, &record.etag);
+        reply::last_modified(reply, record.modified);
         reply::set(reply, "accept-ranges", "bytes");
-        if !head.class.is_standard() {
-            reply::set(reply, CLASS_HEADER, head.class.told().name());
+        if !record.class.is_standard() {
+            reply::set(reply, CLASS_HEADER, record.class.told().name());
         }
-        version::tell(reply, head);
-        locks::tell(reply, head, permit);
+        version::add_header(reply, record);
+        lock_headers::add_headers(reply, record, permit);
         for (name, value) in &self.overrides {
             reply::set(reply, name, value);
         }
     }
 
-    fn select(&self, request: &Request, head: &ObjectRecord) -> Result<Selection, S3Error> {
+    fn select(&self, request: &Request, record: &ObjectRecord) -> Result<Selection, S3Error> {
         if let Some(part) = self.part {
-            return select_part(head, part);
+            return select_part(record, part);
         }
         let header =
-            request.header("range").filter(|_| conditions::range_applies(&request.headers, head));
-        match header.map_or(Asked::Whole, |header| range::parse(header, head.size)) {
-            Asked::Whole => Ok(whole(head)),
-            Asked::Part(range) => {
+            request.header("range").filter(|_| conditions::range_applies(&request.headers, record));
+        match header.map_or(RequestedRange::Whole, |header| range::parse(header, record.size)) {
+            RequestedRange::Whole => Ok(select_all(record)),
+            RequestedRange::Part(range) => {
                 // The object's checksum is valid for a range only if the range covers the whole
                 // object.
-                let all = range == (0..head.size);
-                let checksums = if all { head.checksums.clone() } else { Vec::new() };
+                let all = range == (0..record.size);
+                let checksums = if all { record.checksums.clone() } else { Vec::new() };
                 let status = StatusCode::PARTIAL_CONTENT;
                 Ok(Selection { status, range, checksums, parts: None })
             }
-            Asked::Unsatisfiable => Err(S3Error::new(Code::InvalidRange)
+            RequestedRange::Unsatisfiable => Err(S3Error::new(Code::InvalidRange)
                 .detail("RangeRequested", header.unwrap_or_default())
-                .detail("ActualObjectSize", head.size.to_string())),
+                .detail("ActualObjectSize", record.size.to_string())),
         }
     }
 }
 
-fn whole(head: &ObjectRecord) -> Selection {
-    let checksums = head.checksums.clone();
-    Selection { status: StatusCode::OK, range: 0..head.size, checksums, parts: None }
+fn select_all(record: &ObjectRecord) -> Selection {
+    let checksums = record.checksums.clone();
+    Selection { status: StatusCode::OK, range: 0..record.size, checksums, parts: None }
 }
 
 /// Selects one part of a multipart object. Any other object consists of a single part, number 1. As
 /// in AWS, a missing part is a 416 `InvalidPartNumber` error.
-fn select_part(head: &ObjectRecord, number: u16) -> Result<Selection, S3Error> {
+fn select_part(record: &ObjectRecord, number: u16) -> Result<Selection, S3Error> {
     let status = |range: &Range<u64>| match range.is_empty() {
         true => StatusCode::OK,
         false => StatusCode::PARTIAL_CONTENT,
     };
-    if head.parts.is_empty() && number == 1 {
-        let range = 0..head.size;
-        return Ok(Selection { status: status(&range), ..whole(head) });
+    if record.parts.is_empty() && number == 1 {
+        let range = 0..record.size;
+        return Ok(Selection { status: status(&range), ..select_all(record) });
     }
     let mut start = 0;
-    for (index, part) in head.parts.iter().enumerate() {
+    for (index, part) in record.parts.iter().enumerate() {
         // Parts are numbered consecutively from 1 here, regardless of the numbers used during the
         // upload.
         if index + 1 == usize::from(number) {
             let range = start..start + part.size;
             // The checksum value covers only this part, but the reported type is that of the
             // object's checksum.
-            let kind = head.checksums.first().map(|sum| sum.kind);
+            let kind = record.checksums.first().map(|sum| sum.kind);
             let typed = |sum: &Checksum| Checksum { kind: kind.unwrap_or(sum.kind), ..sum.clone() };
             let checksums = part.checksums().map(typed).collect();
-            let parts = Some(head.parts.len());
+            let parts = Some(record.parts.len());
             return Ok(Selection { status: status(&range), range, checksums, parts });
         }
         start += part.size;
     }
     Err(S3Error::new(Code::InvalidPartNumber)
         .detail("PartNumberRequested", number.to_string())
-        .detail("ActualPartCount", head.parts.len().max(1).to_string()))
+        .detail("ActualPartCount", record.parts.len().max(1).to_string()))
 }
 
 /// Returns the data of `range` as a body. It waits for the first buffer, so that unavailable data
@@ -244,8 +250,8 @@ async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error>
         None => None,
     };
     let first = stream::iter(first.map(Ok));
-    let counted = first.chain(bytes).inspect(|piece| match piece {
-        Ok(piece) => metrics::BYTES_OUT.inc_by(piece.len() as u64),
+    let counted = first.chain(bytes).inspect(|buffer| match buffer {
+        Ok(buffer) => metrics::BYTES_OUT.inc_by(buffer.len() as u64),
         Err(error) => tracing::warn!(%error, "object read failed after the response had started"),
     });
     Ok(Body::from_stream(counted))
@@ -256,5 +262,5 @@ async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error>
 /// # Errors
 /// Returns `InvalidArgument` if the version ID is invalid.
 pub(super) fn check_version(request: &Request) -> Result<(), S3Error> {
-    version::asked(request).map(drop)
+    version::requested(request).map(drop)
 }

@@ -20,10 +20,16 @@ impl HeadObject {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
-        let (mut head, served) = permit.head(call.catalog(), &self.0.key).await?;
+        let (mut record, served) = permit.read_record(call.catalog(), &self.0.key).await?;
         let found = (permit, &self.0.key);
-        encryption::open(&call, found, &mut head.encryption, &encryption::OF_OBJECT).await?;
-        let (mut reply, _) = self.0.head_reply(&call, &head)?;
+        encryption::unwrap_key(
+            &call,
+            found,
+            &mut record.encryption,
+            &encryption::OBJECT_KEY_HEADERS,
+        )
+        .await?;
+        let (mut reply, _) = self.0.response_headers(&call, &record)?;
         reply::served(&mut reply, served);
         Ok(reply)
     }

@@ -24,7 +24,7 @@ pub(crate) struct ListBuckets {
     max: usize,
     region: Option<String>,
     /// Whether the request has any parameter. AWS reports each bucket's region only in that case.
-    is_narrowed: bool,
+    has_parameters: bool,
 }
 
 impl ListBuckets {
@@ -37,9 +37,9 @@ impl ListBuckets {
         // An empty token starts from the beginning, because some clients always send the parameter.
         let token = request.query.get("continuation-token").filter(|token| !token.is_empty());
         let after = token.map(decode_token).transpose()?;
-        let is_narrowed = PARAMETERS.iter().any(|name| request.query.has(name));
+        let has_parameters = PARAMETERS.iter().any(|name| request.query.has(name));
         Ok(Self {
-            is_narrowed,
+            has_parameters,
             prefix: request.query.get("prefix").unwrap_or_default().to_owned(),
             after: after.map(|name| String::from_utf8_lossy(&name).into_owned()),
             max: max.unwrap_or(PAGE_MAX) as usize,
@@ -48,11 +48,13 @@ impl ListBuckets {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let here = self.region.as_ref().is_none_or(|region| *region == call.shared.region);
+        let region_matches =
+            self.region.as_ref().is_none_or(|region| *region == call.shared.region);
         let mut buckets = call.directory().buckets();
         buckets.retain(|bucket| {
             let name = bucket.name.as_str();
-            here && Some(&bucket.owner) == call.caller.owner()
+            region_matches
+                && Some(&bucket.owner) == call.caller.owner()
                 && name.starts_with(&self.prefix)
                 && self.after.as_deref().is_none_or(|after| name > after)
         });
@@ -66,7 +68,7 @@ impl ListBuckets {
         for bucket in &buckets {
             xml.open("Bucket").text("Name", bucket.name.as_str());
             xml.text("CreationDate", &dates::iso_seconds(bucket.created));
-            if self.is_narrowed {
+            if self.has_parameters {
                 xml.text("BucketRegion", &call.shared.region);
             }
             xml.close();

@@ -28,18 +28,18 @@ impl ListObjects {
         let page = listing.page(&call, Bytes::from(marker.clone())).await?;
         let bucket = call.bucket()?;
         let mut xml = listing::document(&page);
-        listing.repeat(&mut xml, bucket);
-        xml.text("Marker", &listing.encoding.show(&marker)).value("MaxKeys", listing.max);
+        listing.echo_parameters(&mut xml, bucket);
+        xml.text("Marker", &listing.encoding.encode(&marker)).value("MaxKeys", listing.max);
         xml.value("IsTruncated", page.next.is_some());
         if let Some(next) = listing::next_marker(&page) {
-            xml.text("NextMarker", &listing.encoding.show(&next));
+            xml.text("NextMarker", &listing.encoding.encode(&next));
         }
         listing.encoding.declare(&mut xml);
-        for head in listing::objects(&page) {
-            xml.open("Contents").text("Key", &listing.encoding.show(head.key.as_str()));
-            listing::describe(&mut xml, head);
-            listing::owner(&mut xml, "Owner", &call, &head.settings)?;
-            xml.text("StorageClass", head.class.told().name()).close();
+        for record in listing::objects(&page) {
+            xml.open("Contents").text("Key", &listing.encoding.encode(record.key.as_str()));
+            listing::write_object_fields(&mut xml, record);
+            listing::owner(&mut xml, "Owner", &call, &record.settings)?;
+            xml.text("StorageClass", record.class.told().name()).close();
         }
         listing.prefixes(&mut xml, listing::prefixes(&page));
         let mut reply = reply::xml(xml);

@@ -59,7 +59,7 @@ impl ListObjectsV2 {
         let page = listing.page(&call, after).await?;
         let bucket = call.bucket()?;
         let mut xml = listing::document(&page);
-        listing.repeat(&mut xml, bucket);
+        listing.echo_parameters(&mut xml, bucket);
         xml.value("MaxKeys", listing.max).value("KeyCount", page.entries.len());
         xml.value("IsTruncated", page.next.is_some());
         if let Some((token, _)) = &token {
@@ -69,18 +69,18 @@ impl ListObjectsV2 {
             xml.text("NextContinuationToken", &encode_token(next));
         }
         if let Some(start) = &start_after {
-            xml.text("StartAfter", &listing.encoding.show(start));
+            xml.text("StartAfter", &listing.encoding.encode(start));
         }
         listing.encoding.declare(&mut xml);
-        for head in listing::objects(&page) {
-            xml.open("Contents").text("Key", &listing.encoding.show(head.key.as_str()));
-            listing::describe(&mut xml, head);
+        for record in listing::objects(&page) {
+            xml.open("Contents").text("Key", &listing.encoding.encode(record.key.as_str()));
+            listing::write_object_fields(&mut xml, record);
             if owners == Owners::Fetched {
-                listing::owner(&mut xml, "Owner", &call, &head.settings)?;
+                listing::owner(&mut xml, "Owner", &call, &record.settings)?;
             }
-            xml.text("StorageClass", head.class.told().name());
+            xml.text("StorageClass", record.class.told().name());
             if with_metadata {
-                listing::describe_more(&mut xml, head, &call);
+                listing::write_metadata_and_tags(&mut xml, record, &call);
             }
             xml.close();
         }

@@ -11,7 +11,7 @@ use crate::s3::request::Request;
 use crate::s3::xml::Xml;
 use crate::types::{Key, UploadId};
 
-use super::bucket_lifecycle::tell_abortion;
+use super::bucket_lifecycle::add_abort_headers;
 use super::list_uploads::checksum_elements;
 use super::listing::{self, Encoding};
 use super::upload_part::upload_id;
@@ -58,12 +58,12 @@ impl ListParts {
                     .await?
             }
         };
-        if let Some(clients) = encryption::OF_OBJECT.of(&call.request)? {
+        if let Some(customer_key) = encryption::OBJECT_KEY_HEADERS.parse(&call.request)? {
             let mut encryption = page.upload.object.encryption.clone();
-            call.catalog().open_key(bucket, &key, &mut encryption, Some(&clients)).await?;
+            call.catalog().open_key(bucket, &key, &mut encryption, Some(&customer_key)).await?;
         }
         let mut xml = Xml::document("ListPartsResult");
-        xml.text("Bucket", bucket.name.as_str()).text("Key", &encoding.show(key.as_str()));
+        xml.text("Bucket", bucket.name.as_str()).text("Key", &encoding.encode(key.as_str()));
         xml.text("UploadId", &upload.to_string());
         listing::owner(&mut xml, "Initiator", &call, &page.upload.object.settings)?;
         listing::owner(&mut xml, "Owner", &call, &page.upload.object.settings)?;
@@ -84,7 +84,7 @@ impl ListParts {
         }
         let mut reply = reply::xml(xml);
         reply::served(&mut reply, page.served);
-        tell_abortion(&mut reply, bucket, (key.as_str(), page.upload.initiated));
+        add_abort_headers(&mut reply, bucket, (key.as_str(), page.upload.initiated));
         Ok(reply)
     }
 }

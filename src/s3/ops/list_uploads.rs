@@ -43,21 +43,21 @@ impl ListMultipartUploads {
         let bucket = call.bucket()?;
         let mut xml = Xml::document("ListMultipartUploadsResult");
         xml.text("Bucket", bucket.name.as_str());
-        xml.text("KeyMarker", &listing.encoding.show(&key_marker));
+        xml.text("KeyMarker", &listing.encoding.encode(&key_marker));
         xml.text("UploadIdMarker", &upload_marker.map(|id| id.to_string()).unwrap_or_default());
         if let Some((key, upload)) = &page.next {
             let key = String::from_utf8_lossy(key);
-            xml.text("NextKeyMarker", &listing.encoding.show(&key));
+            xml.text("NextKeyMarker", &listing.encoding.encode(&key));
             xml.text("NextUploadIdMarker", &upload.map(|id| id.to_string()).unwrap_or_default());
         }
-        xml.text("Prefix", &listing.encoding.show(&listing.prefix));
+        xml.text("Prefix", &listing.encoding.encode(&listing.prefix));
         if let Some(delimiter) = &listing.delimiter {
-            xml.text("Delimiter", &listing.encoding.show(delimiter));
+            xml.text("Delimiter", &listing.encoding.encode(delimiter));
         }
         listing.encoding.declare(&mut xml);
         xml.value("MaxUploads", listing.max).value("IsTruncated", page.next.is_some());
         for upload in &page.uploads {
-            xml.open("Upload").text("Key", &listing.encoding.show(upload.key.as_str()));
+            xml.open("Upload").text("Key", &listing.encoding.encode(upload.key.as_str()));
             xml.text("UploadId", &upload.upload.to_string());
             listing::owner(&mut xml, "Initiator", &call, &upload.object.settings)?;
             listing::owner(&mut xml, "Owner", &call, &upload.object.settings)?;

@@ -44,13 +44,13 @@ impl ListObjectVersions {
         let bucket = call.bucket()?;
         let marker = |version: Option<VersionId>| version.map(|id| id.to_string());
         let mut xml = Xml::document("ListVersionsResult");
-        listing.repeat(&mut xml, bucket);
-        xml.text("KeyMarker", &listing.encoding.show(&key_marker));
+        listing.echo_parameters(&mut xml, bucket);
+        xml.text("KeyMarker", &listing.encoding.encode(&key_marker));
         xml.text("VersionIdMarker", &marker(version_marker).unwrap_or_default());
         xml.value("MaxKeys", listing.max).value("IsTruncated", page.next.is_some());
         if let Some((key, version)) = page.next {
             let key = String::from_utf8_lossy(&key);
-            xml.text("NextKeyMarker", &listing.encoding.show(&key));
+            xml.text("NextKeyMarker", &listing.encoding.encode(&key));
             if let Some(version) = marker(version) {
                 xml.text("NextVersionIdMarker", &version);
             }
@@ -61,7 +61,7 @@ impl ListObjectVersions {
             match entry {
                 VersionEntry::CommonPrefix(prefix) => prefixes.push(prefix),
                 VersionEntry::Version(version) => {
-                    describe(&mut xml, &listing, version);
+                    write_version(&mut xml, &listing, version);
                     listing::owner(&mut xml, "Owner", &call, &version.head.settings)?;
                     xml.close();
                 }
@@ -93,15 +93,15 @@ impl ListObjectVersions {
 
 /// Opens the element for a version or delete marker and writes its fields. The caller closes the
 /// element.
-fn describe(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
-    let head = &version.head;
+fn write_version(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
+    let record = &version.head;
     xml.open(if version.is_marker { "DeleteMarker" } else { "Version" });
-    xml.text("Key", &listing.encoding.show(head.key.as_str()));
+    xml.text("Key", &listing.encoding.encode(record.key.as_str()));
     xml.text("VersionId", &version.id.to_string()).value("IsLatest", version.is_latest);
     if version.is_marker {
-        xml.text("LastModified", &dates::iso_seconds(head.modified));
+        xml.text("LastModified", &dates::iso_seconds(record.modified));
     } else {
-        listing::describe(xml, head);
-        xml.text("StorageClass", head.class.told().name());
+        listing::write_object_fields(xml, record);
+        xml.text("StorageClass", record.class.told().name());
     }
 }

@@ -25,7 +25,7 @@ use crate::s3::xml::Xml;
 /// Maximum number of entries per page, as in AWS.
 const PAGE_MAX: u32 = 1000;
 /// Typical size of the XML for one listed object.
-const USUAL_LINE_BYTES: usize = 384;
+const TYPICAL_ENTRY_BYTES: usize = 384;
 /// The format version of continuation tokens.
 const TOKEN_FORMAT: u8 = 1;
 
@@ -55,7 +55,7 @@ impl Encoding {
     }
 
     /// Encodes `text` for the response.
-    pub(super) fn show(self, text: &str) -> Cow<'_, str> {
+    pub(super) fn encode(self, text: &str) -> Cow<'_, str> {
         match self {
             Self::Plain => Cow::Borrowed(text),
             Self::Url => Cow::Owned(percent::encode_path(text)),
@@ -119,10 +119,10 @@ impl Listing {
     }
 
     /// Writes the elements that echo the request parameters.
-    pub(super) fn repeat(&self, xml: &mut Xml, bucket: &BucketRecord) {
-        xml.text("Name", bucket.name.as_str()).text("Prefix", &self.encoding.show(&self.prefix));
+    pub(super) fn echo_parameters(&self, xml: &mut Xml, bucket: &BucketRecord) {
+        xml.text("Name", bucket.name.as_str()).text("Prefix", &self.encoding.encode(&self.prefix));
         if let Some(delimiter) = &self.delimiter {
-            xml.text("Delimiter", &self.encoding.show(delimiter));
+            xml.text("Delimiter", &self.encoding.encode(delimiter));
         }
     }
 
@@ -130,7 +130,7 @@ impl Listing {
     pub(super) fn prefixes<'a>(&self, xml: &mut Xml, prefixes: impl Iterator<Item = &'a Bytes>) {
         for prefix in prefixes {
             let prefix = String::from_utf8_lossy(prefix);
-            xml.open("CommonPrefixes").text("Prefix", &self.encoding.show(&prefix)).close();
+            xml.open("CommonPrefixes").text("Prefix", &self.encoding.encode(&prefix)).close();
         }
     }
 }
@@ -146,14 +146,14 @@ pub(super) fn prefixes(page: &ListPage) -> impl Iterator<Item = &Bytes> {
 /// Starts the response document, with enough capacity for a page of typical entries.
 pub(super) fn document(page: &ListPage) -> Xml {
     let mut xml = Xml::document("ListBucketResult");
-    xml.reserve(page.entries.len() * USUAL_LINE_BYTES);
+    xml.reserve(page.entries.len() * TYPICAL_ENTRY_BYTES);
     xml
 }
 
 /// Returns the objects of a page.
 pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectRecord> {
     page.entries.iter().filter_map(|entry| match entry {
-        ListEntry::Object(head) => Some(head),
+        ListEntry::Object(record) => Some(record),
         ListEntry::CommonPrefix(_) => None,
     })
 }
@@ -163,7 +163,7 @@ pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectRecord> {
 pub(super) fn next_marker(page: &ListPage) -> Option<String> {
     let next = page.next.as_ref()?;
     let name = match page.entries.last() {
-        Some(ListEntry::Object(head)) => head.key.as_bytes(),
+        Some(ListEntry::Object(record)) => record.key.as_bytes(),
         Some(ListEntry::CommonPrefix(prefix)) => prefix,
         None => next,
     };
@@ -184,30 +184,30 @@ pub(super) fn owner(
 }
 
 /// Writes the fields that follow the key of an object in every listing.
-pub(super) fn describe(xml: &mut Xml, head: &ObjectRecord) {
-    xml.text("LastModified", &dates::iso_seconds(head.modified)).etag(&head.etag);
-    for sum in &head.checksums {
+pub(super) fn write_object_fields(xml: &mut Xml, record: &ObjectRecord) {
+    xml.text("LastModified", &dates::iso_seconds(record.modified)).etag(&record.etag);
+    for sum in &record.checksums {
         xml.text("ChecksumAlgorithm", body::algorithm_name(sum.algorithm));
     }
-    if let Some(sum) = head.checksums.first() {
+    if let Some(sum) = record.checksums.first() {
         xml.text("ChecksumType", reply::kind_name(sum.kind));
     }
-    xml.value("Size", head.size);
+    xml.value("Size", record.size);
 }
 
 /// Writes the metadata and tags of an object, which the MinIO client uses for searches. Permission
 /// to list does not imply permission to read, so each is omitted unless the caller may read it.
-pub(super) fn describe_more(xml: &mut Xml, head: &ObjectRecord, call: &Call) {
-    let Ok(permit) = call.access.to_read(head.key.as_str(), None) else { return };
-    if permit.judge(&head.settings).is_ok() {
+pub(super) fn write_metadata_and_tags(xml: &mut Xml, record: &ObjectRecord, call: &Call) {
+    let Ok(permit) = call.access.read_permit(record.key.as_str(), None) else { return };
+    if permit.check_object(&record.settings).is_ok() {
         xml.open("UserMetadata");
-        for (name, value) in &head.headers {
-            xml.named(&written(name), value);
+        for (name, value) in &record.headers {
+            xml.named(&minio_header_name(name), value);
         }
         xml.close();
     }
-    let tags = &head.settings.tags;
-    if !tags.is_empty() && permit.also(Action::GetObjectTagging, &head.settings).is_ok() {
+    let tags = &record.settings.tags;
+    if !tags.is_empty() && permit.check_action(Action::GetObjectTagging, &record.settings).is_ok() {
         let mut text = String::new();
         for (key, value) in tags.iter() {
             text.push_str(if text.is_empty() { "" } else { "&" });
@@ -221,7 +221,7 @@ pub(super) fn describe_more(xml: &mut Xml, head: &ObjectRecord, call: &Call) {
 
 /// Returns a header name in the case that MinIO uses in listings: `X-Amz-Meta-Colour`, but
 /// `cache-control`.
-fn written(name: &str) -> Cow<'_, str> {
+fn minio_header_name(name: &str) -> Cow<'_, str> {
     if !name.starts_with("x-amz-") {
         return Cow::Borrowed(name);
     }
@@ -245,16 +245,16 @@ pub(super) fn encode_token(position: &[u8]) -> String {
 /// # Errors
 /// Returns `InvalidArgument` if the token's encoding, format version or checksum is wrong.
 pub(super) fn decode_token(token: &str) -> Result<Bytes, S3Error> {
-    let wrong = || {
+    let invalid = || {
         let message = "The continuation token provided is incorrect";
         S3Error::argument("continuation-token", token, message)
     };
-    let raw = URL_SAFE_NO_PAD.decode(token).map_err(|_| wrong())?;
-    let (format, rest) = raw.split_first().ok_or_else(wrong)?;
-    let (sum, position) = rest.split_first_chunk::<4>().ok_or_else(wrong)?;
-    let whole = Crc32c(u32::from_le_bytes(*sum)).matches(position);
-    if *format != TOKEN_FORMAT || !whole {
-        return Err(wrong());
+    let raw = URL_SAFE_NO_PAD.decode(token).map_err(|_| invalid())?;
+    let (format, rest) = raw.split_first().ok_or_else(invalid)?;
+    let (sum, position) = rest.split_first_chunk::<4>().ok_or_else(invalid)?;
+    let is_intact = Crc32c(u32::from_le_bytes(*sum)).matches(position);
+    if *format != TOKEN_FORMAT || !is_intact {
+        return Err(invalid());
     }
     Ok(Bytes::copy_from_slice(position))
 }
@@ -266,7 +266,7 @@ mod tests {
     use super::{decode_token, encode_token};
 
     #[test]
-    fn a_token_that_was_tampered_with_is_refused() {
+    fn a_modified_token_is_rejected() {
         let token = encode_token(b"photos/1");
 
         assert!(decode_token(&token[1..]).is_err());
@@ -277,7 +277,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tokens_bring_back_any_position(position: Vec<u8>, garbage: String) {
+        fn any_position_round_trips(position: Vec<u8>, garbage: String) {
             prop_assert_eq!(&decode_token(&encode_token(&position)).unwrap()[..], &position[..]);
             drop(decode_token(&garbage));
         }

@@ -8,25 +8,25 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Schema, Xml};
 
-use super::locks;
+use super::lock_headers;
 
 /// Size limit for an `ObjectLockConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "ObjectLockConfiguration",
     &[
-        Shape::text("ObjectLockEnabled"),
-        Shape::of(
+        Schema::text("ObjectLockEnabled"),
+        Schema::of(
             "Rule",
-            &[Shape::of(
+            &[Schema::of(
                 "DefaultRetention",
                 &[
-                    Shape::text("Mode"),
-                    Shape::text("Days"),
-                    Shape::text("Years"),
-                    Shape::unserved("DefaultEventHold"),
+                    Schema::text("Mode"),
+                    Schema::text("Days"),
+                    Schema::text("Years"),
+                    Schema::unsupported("DefaultEventHold"),
                 ],
             )],
         ),
@@ -53,7 +53,7 @@ impl GetObjectLockConfiguration {
         let mut xml = Xml::document("ObjectLockConfiguration");
         xml.text("ObjectLockEnabled", "Enabled");
         if let Some((mode, period)) = rule.default {
-            xml.open("Rule").open("DefaultRetention").text("Mode", locks::mode_name(mode));
+            xml.open("Rule").open("DefaultRetention").text("Mode", lock_headers::mode_name(mode));
             match period {
                 RetentionPeriod::Days(days) => xml.value("Days", days),
                 RetentionPeriod::Years(years) => xml.value("Years", years),
@@ -71,7 +71,7 @@ pub(crate) struct PutObjectLockConfiguration;
 impl PutObjectLockConfiguration {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         match request.headers.contains_key("x-amz-bucket-object-lock-token") {
-            true => Err(S3Error::header_not_served("x-amz-bucket-object-lock-token")),
+            true => Err(S3Error::unsupported_header("x-amz-bucket-object-lock-token")),
             false => Ok(Self),
         }
     }
@@ -96,11 +96,11 @@ pub(super) fn parse(document: &[u8]) -> Result<LockRule, S3Error> {
     }
     let Some(rule) = root.all("Rule").next() else { return Ok(LockRule::default()) };
     let default = rule.all("DefaultRetention").next().ok_or_else(malformed)?;
-    let mode = default.child("Mode").and_then(|mode| locks::parse_mode(mode.trim()));
+    let mode = default.child("Mode").and_then(|mode| lock_headers::parse_mode(mode.trim()));
     let mode = mode.ok_or_else(malformed)?;
-    let count = |text: &str, most: u32| {
+    let count = |text: &str, max: u32| {
         let count = text.trim().parse::<i64>().map_err(|_| malformed())?;
-        let count = u32::try_from(count).ok().filter(|count| (1..=most).contains(count));
+        let count = u32::try_from(count).ok().filter(|count| (1..=max).contains(count));
         count.ok_or_else(|| S3Error::new(Code::InvalidRetentionPeriod))
     };
     let period = match (default.child("Days"), default.child("Years")) {
@@ -117,7 +117,7 @@ mod tests {
     use crate::registry::{LockRule, RetentionMode, RetentionPeriod};
     use crate::s3::error::Code;
 
-    fn of(inner: &str) -> Result<LockRule, Code> {
+    fn parse_inner(inner: &str) -> Result<LockRule, Code> {
         let text = format!("<ObjectLockConfiguration>{inner}</ObjectLockConfiguration>");
         parse(text.as_bytes()).map_err(|error| error.code)
     }
@@ -126,25 +126,28 @@ mod tests {
     fn a_default_retention_has_a_mode_and_one_period() {
         let on = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
         let rule = |inner: &str| {
-            of(&format!("{on}<Rule><DefaultRetention>{inner}</DefaultRetention></Rule>"))
+            parse_inner(&format!("{on}<Rule><DefaultRetention>{inner}</DefaultRetention></Rule>"))
         };
         let governed = "<Mode>GOVERNANCE</Mode>";
 
-        assert_eq!(of(on), Ok(LockRule::default()));
+        assert_eq!(parse_inner(on), Ok(LockRule::default()));
         let days = (RetentionMode::Governance, RetentionPeriod::Days(3));
         assert_eq!(
             rule(&format!("{governed}<Days>3</Days>")),
             Ok(LockRule { default: Some(days) })
         );
-        for (wrong, code) in [
+        for (invalid, code) in [
             (governed.to_owned(), Code::MalformedXml),
             (format!("{governed}<Days>1</Days><Years>1</Years>"), Code::MalformedXml),
             ("<Mode>governance</Mode><Days>1</Days>".to_owned(), Code::MalformedXml),
             (format!("{governed}<Days>0</Days>"), Code::InvalidRetentionPeriod),
             (format!("{governed}<Years>-1</Years>"), Code::InvalidRetentionPeriod),
         ] {
-            assert_eq!(rule(&wrong), Err(code), "{wrong}");
+            assert_eq!(rule(&invalid), Err(code), "{invalid}");
         }
-        assert_eq!(of("<ObjectLockEnabled>Off</ObjectLockEnabled>"), Err(Code::MalformedXml));
+        assert_eq!(
+            parse_inner("<ObjectLockEnabled>Off</ObjectLockEnabled>"),
+            Err(Code::MalformedXml)
+        );
     }
 }

@@ -35,7 +35,7 @@ pub(crate) mod list_uploads;
 pub(crate) mod list_versions;
 pub(crate) mod listing;
 pub(crate) mod lock_configuration;
-pub(super) mod locks;
+pub(super) mod lock_headers;
 pub(crate) mod object_acl;
 pub(crate) mod object_lock;
 pub(crate) mod object_tagging;

@@ -12,39 +12,39 @@ use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Schema, Xml};
 use crate::types::Key;
 
 use super::get_object::check_version;
-use super::locks;
+use super::lock_headers;
 
 /// Size limit for both documents, which are normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const RETENTION: Shape = Shape::of(
+const RETENTION: Schema = Schema::of(
     "Retention",
     &[
-        Shape::text("Mode"),
-        Shape::text("RetainUntilDate"),
-        Shape::unserved("EventHold"),
-        Shape::unserved("EventHoldDuration"),
+        Schema::text("Mode"),
+        Schema::text("RetainUntilDate"),
+        Schema::unsupported("EventHold"),
+        Schema::unsupported("EventHoldDuration"),
     ],
 );
-const LEGAL_HOLD: Shape = Shape::of("LegalHold", &[Shape::text("Status")]);
+const LEGAL_HOLD: Schema = Schema::of("LegalHold", &[Schema::text("Status")]);
 
 /// Reads the lock of the version that the call's permit selects.
 async fn read(call: &Call, key: &Key) -> Result<(ObjectLock, ServiceLevel), S3Error> {
     let permit = call.access.target()?;
-    locks::check_bucket(permit.bucket_to_search())?;
-    let (head, served) = permit.head(call.catalog(), key).await?;
-    Ok((head.lock, served))
+    lock_headers::check_bucket(permit.bucket_for_lookup())?;
+    let (record, served) = permit.read_record(call.catalog(), key).await?;
+    Ok((record.lock, served))
 }
 
-fn key_of(request: &Request) -> Result<Key, S3Error> {
+fn parse_key(request: &Request) -> Result<Key, S3Error> {
     check_version(request)?;
     request.key()
 }
 
-fn done(receipt: &PutReceipt) -> Reply {
+fn success_response(receipt: &PutReceipt) -> Reply {
     let mut reply = reply::empty(StatusCode::OK);
     reply::served(&mut reply, receipt.served);
     reply
@@ -56,14 +56,14 @@ pub(crate) struct GetObjectRetention(Key);
 
 impl GetObjectRetention {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        key_of(request).map(Self)
+        parse_key(request).map(Self)
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (lock, served) = read(&call, &self.0).await?;
         let retention = lock.retention.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("Retention");
-        xml.text("Mode", locks::mode_name(retention.mode));
+        xml.text("Mode", lock_headers::mode_name(retention.mode));
         xml.text("RetainUntilDate", &dates::iso(retention.until));
         let mut reply = reply::xml(xml);
         reply::served(&mut reply, served);
@@ -77,26 +77,26 @@ pub(crate) struct PutObjectRetention(Key);
 
 impl PutObjectRetention {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        key_of(request).map(Self)
+        parse_key(request).map(Self)
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        locks::check_bucket(call.access.target()?.bucket_to_search())?;
+        lock_headers::check_bucket(call.access.target()?.bucket_for_lookup())?;
         let retention = parse_retention(&document)?;
         let access = call.access.with_lock(ObjectLock { retention, hold: None });
         let call = Call { access, ..call };
         let permit = call.access.target()?;
         let now = call.catalog().coordinator().site().time_of_day();
         if let Some(retention) = retention {
-            locks::check_date(retention, now)?;
+            lock_headers::check_date(retention, now)?;
         }
         // Use the conservative lock clock, so that the current retention never appears to expire
         // early.
         let now = call.catalog().time_for_locks()?;
-        let bypass = locks::bypass(&call, self.0.as_str(), permit.version());
+        let bypass = lock_headers::bypass(&call, self.0.as_str(), permit.version());
         let change = move |lock: ObjectLock| lock.retained(retention, bypass, now);
-        Ok(done(&permit.lock(call.catalog(), &self.0, change).await?))
+        Ok(success_response(&permit.lock(call.catalog(), &self.0, change).await?))
     }
 }
 
@@ -106,14 +106,14 @@ pub(crate) struct GetObjectLegalHold(Key);
 
 impl GetObjectLegalHold {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        key_of(request).map(Self)
+        parse_key(request).map(Self)
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (lock, served) = read(&call, &self.0).await?;
         let hold = lock.hold.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("LegalHold");
-        xml.text("Status", locks::hold_name(hold));
+        xml.text("Status", lock_headers::hold_name(hold));
         let mut reply = reply::xml(xml);
         reply::served(&mut reply, served);
         Ok(reply)
@@ -126,18 +126,18 @@ pub(crate) struct PutObjectLegalHold(Key);
 
 impl PutObjectLegalHold {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        key_of(request).map(Self)
+        parse_key(request).map(Self)
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        locks::check_bucket(call.access.target()?.bucket_to_search())?;
+        lock_headers::check_bucket(call.access.target()?.bucket_for_lookup())?;
         let hold = Some(parse_hold(&document)?);
         let access = call.access.with_lock(ObjectLock { retention: None, hold });
         let call = Call { access, ..call };
         let permit = call.access.target()?;
         let change = move |lock: ObjectLock| Ok(ObjectLock { hold, ..lock });
-        Ok(done(&permit.lock(call.catalog(), &self.0, change).await?))
+        Ok(success_response(&permit.lock(call.catalog(), &self.0, change).await?))
     }
 }
 
@@ -151,8 +151,8 @@ pub(super) fn parse_retention(document: &[u8]) -> Result<Option<Retention>, S3Er
     match (root.child("Mode"), root.child("RetainUntilDate")) {
         (None, None) => Ok(None),
         (Some(mode), Some(until)) => {
-            let mode = locks::parse_mode(mode.trim()).ok_or_else(malformed)?;
-            let until = locks::parse_date(until).ok_or_else(malformed)?;
+            let mode = lock_headers::parse_mode(mode.trim()).ok_or_else(malformed)?;
+            let until = lock_headers::parse_date(until).ok_or_else(malformed)?;
             Ok(Some(Retention { mode, until }))
         }
         _ => Err(malformed()),
@@ -165,7 +165,7 @@ pub(super) fn parse_retention(document: &[u8]) -> Result<Option<Retention>, S3Er
 /// Returns `MalformedXML` if the status is missing or invalid.
 pub(super) fn parse_hold(document: &[u8]) -> Result<LegalHold, S3Error> {
     let root = xml::parse(document, &LEGAL_HOLD)?;
-    let hold = root.child("Status").and_then(|status| locks::parse_hold(status.trim()));
+    let hold = root.child("Status").and_then(|status| lock_headers::parse_hold(status.trim()));
     hold.ok_or_else(|| Code::MalformedXml.into())
 }
 
@@ -177,12 +177,12 @@ mod tests {
     use crate::registry::{Retention, RetentionMode};
 
     #[test]
-    fn a_date_that_was_told_comes_back_as_it_was() {
+    fn a_formatted_date_round_trips() {
         let until = UnixMillis(1_893_456_000_123);
-        let told = dates::iso(until);
+        let formatted = dates::iso(until);
 
         let document = format!(
-            "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>{told}</RetainUntilDate></Retention>"
+            "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>{formatted}</RetainUntilDate></Retention>"
         );
 
         let retention = Retention { mode: RetentionMode::Compliance, until };
@@ -190,22 +190,22 @@ mod tests {
     }
 
     #[test]
-    fn documents_say_what_they_must_and_nothing_half() {
+    fn incomplete_or_invalid_documents_are_rejected() {
         let retention = |inner: &str| {
             parse_retention(format!("<Retention>{inner}</Retention>").as_bytes()).ok()
         };
         let until = UnixMillis(1_893_456_000_000);
-        let whole =
+        let complete =
             "<Mode>COMPLIANCE</Mode><RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate>";
         let hold = |status: &str| {
             parse_hold(format!("<LegalHold><Status>{status}</Status></LegalHold>").as_bytes()).ok()
         };
 
         let compliance = Retention { mode: RetentionMode::Compliance, until };
-        assert_eq!(retention(whole), Some(Some(compliance)));
+        assert_eq!(retention(complete), Some(Some(compliance)));
         assert_eq!(retention(""), Some(None));
         assert_eq!(retention("<Mode>COMPLIANCE</Mode>"), None);
-        assert_eq!(retention(&whole.replace("COMPLIANCE", "compliance")), None);
+        assert_eq!(retention(&complete.replace("COMPLIANCE", "compliance")), None);
         assert_eq!(
             (hold("ON"), hold("OFF"), hold("on")),
             (Some(LegalHold::On), Some(LegalHold::Off), None)

@@ -25,9 +25,9 @@ impl GetObjectTagging {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (head, served) = call.access.target()?.head(call.catalog(), &self.0).await?;
-        let mut reply = reply::xml(tagging::document(&head.settings.tags));
-        version::tell(&mut reply, &head);
+        let (record, served) = call.access.target()?.read_record(call.catalog(), &self.0).await?;
+        let mut reply = reply::xml(tagging::document(&record.settings.tags));
+        version::add_header(&mut reply, &record);
         reply::served(&mut reply, served);
         Ok(reply)
     }
@@ -45,11 +45,11 @@ impl PutObjectTagging {
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let tags = tagging::of_document(&document, OBJECT_TAGS_MAX)?;
+        let tags = tagging::from_document(&document, OBJECT_TAGS_MAX)?;
         let permit = call.access.target()?.with_tags(tags.clone());
-        let receipt = permit.tag(call.catalog(), &self.0, tags).await?;
+        let receipt = permit.set_tags(call.catalog(), &self.0, tags).await?;
         let mut reply = reply::empty(StatusCode::OK);
-        version::tell(&mut reply, &receipt.head);
+        version::add_header(&mut reply, &receipt.head);
         reply::served(&mut reply, receipt.served);
         Ok(reply)
     }
@@ -67,9 +67,9 @@ impl DeleteObjectTagging {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
-        let receipt = permit.tag(call.catalog(), &self.0, Tags::default()).await?;
+        let receipt = permit.set_tags(call.catalog(), &self.0, Tags::default()).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
-        version::tell(&mut reply, &receipt.head);
+        version::add_header(&mut reply, &receipt.head);
         reply::served(&mut reply, receipt.served);
         Ok(reply)
     }

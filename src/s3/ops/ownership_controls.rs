@@ -10,12 +10,12 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Schema, Xml};
 
 /// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
-const SHAPE: Shape =
-    Shape::of("OwnershipControls", &[Shape::of("Rule", &[Shape::text("ObjectOwnership")])]);
+const SHAPE: Schema =
+    Schema::of("OwnershipControls", &[Schema::of("Rule", &[Schema::text("ObjectOwnership")])]);
 
 /// The GetBucketOwnershipControls operation, which has no parameters.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl GetBucketOwnershipControls {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
-        let absent = || S3Error::of_bucket(Code::OwnershipControlsNotFound, bucket);
+        let absent = || S3Error::for_bucket(Code::OwnershipControlsNotFound, bucket);
         let ownership = bucket.settings.ownership.ok_or_else(absent)?;
         let name = NAMES.into_iter().find(|(_, other)| *other == ownership);
         let mut xml = Xml::document("OwnershipControls");
@@ -50,7 +50,7 @@ impl PutBucketOwnershipControls {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let ownership = parse(&document)?;
         let bucket: &BucketRecord = call.bucket()?;
-        check_list(ownership, bucket.settings.acl.as_ref(), &bucket.owner)?;
+        check_acl_compatible(ownership, bucket.settings.acl.as_ref(), &bucket.owner)?;
         let ownership = SettingsChange::Ownership(Some(ownership));
         call.directory().change_settings(bucket, ownership).await?;
         Ok(reply::empty(StatusCode::OK))
@@ -79,7 +79,7 @@ const NAMES: [(&str, Ownership); 3] = [
 ];
 
 /// Parses an `ObjectOwnership` value.
-pub(super) fn named(name: &str) -> Option<Ownership> {
+pub(super) fn parse_ownership(name: &str) -> Option<Ownership> {
     NAMES.into_iter().find(|(other, _)| *other == name).map(|(_, ownership)| ownership)
 }
 
@@ -88,13 +88,13 @@ pub(super) fn named(name: &str) -> Option<Ownership> {
 ///
 /// # Errors
 /// Returns `InvalidBucketAclWithObjectOwnership` if it does.
-pub(super) fn check_list(
+pub(super) fn check_acl_compatible(
     ownership: Ownership,
-    list: Option<&Acl>,
+    acl: Option<&Acl>,
     owner: &OwnerId,
 ) -> Result<(), S3Error> {
-    let alone = list.is_none_or(|list| *list == Acl::of_owner_alone(owner));
-    match ownership == Ownership::BucketOwnerEnforced && !alone {
+    let is_private = acl.is_none_or(|acl| *acl == Acl::of_owner_alone(owner));
+    match ownership == Ownership::BucketOwnerEnforced && !is_private {
         true => Err(Code::InvalidAclWithOwnership.into()),
         false => Ok(()),
     }
@@ -103,7 +103,7 @@ pub(super) fn check_list(
 pub(super) fn parse(document: &[u8]) -> Result<Ownership, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     let name = root.all("Rule").next().and_then(|rule| rule.child("ObjectOwnership"));
-    Ok(name.and_then(|name| named(name.trim())).ok_or(Code::MalformedXml)?)
+    Ok(name.and_then(|name| parse_ownership(name.trim())).ok_or(Code::MalformedXml)?)
 }
 
 #[cfg(test)]
@@ -111,15 +111,15 @@ mod tests {
     use super::{Ownership, parse};
 
     #[test]
-    fn there_is_one_rule_with_a_name_that_is_known() {
+    fn exactly_one_valid_rule_is_required() {
         let rule = "<Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule>";
-        let of = |rules: &str| {
+        let parse_rules = |rules: &str| {
             parse(format!("<OwnershipControls>{rules}</OwnershipControls>").as_bytes()).ok()
         };
 
-        assert_eq!(of(rule), Some(Ownership::ObjectWriter));
-        assert_eq!(of(&format!("{rule}{rule}")), None);
-        assert_eq!(of(&rule.replace("Object", "Other")), None);
-        assert_eq!(of(&rule.replace("ObjectWriter", "Nobody")), None);
+        assert_eq!(parse_rules(rule), Some(Ownership::ObjectWriter));
+        assert_eq!(parse_rules(&format!("{rule}{rule}")), None);
+        assert_eq!(parse_rules(&rule.replace("Object", "Other")), None);
+        assert_eq!(parse_rules(&rule.replace("ObjectWriter", "Nobody")), None);
     }
 }

@@ -8,18 +8,18 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Schema, Xml};
 
 /// Size limit for the document, which contains four booleans.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
 const ROOT: &str = "PublicAccessBlockConfiguration";
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     ROOT,
     &[
-        Shape::text("BlockPublicAcls"),
-        Shape::text("IgnorePublicAcls"),
-        Shape::text("BlockPublicPolicy"),
-        Shape::text("RestrictPublicBuckets"),
+        Schema::text("BlockPublicAcls"),
+        Schema::text("IgnorePublicAcls"),
+        Schema::text("BlockPublicPolicy"),
+        Schema::text("RestrictPublicBuckets"),
     ],
 );
 
@@ -36,7 +36,7 @@ impl GetPublicAccessBlock {
         let bucket = call.bucket()?;
         let block = bucket.settings.public_access;
         let block =
-            block.ok_or_else(|| S3Error::of_bucket(Code::NoSuchPublicAccessBlock, bucket))?;
+            block.ok_or_else(|| S3Error::for_bucket(Code::NoSuchPublicAccessBlock, bucket))?;
         let mut xml = Xml::document(ROOT);
         xml.value("BlockPublicAcls", block.block_public_acls);
         xml.value("IgnorePublicAcls", block.ignore_public_acls);
@@ -105,16 +105,16 @@ mod tests {
     use super::{PublicAccessBlock, parse};
 
     #[test]
-    fn what_is_not_named_is_not_blocked_and_what_is_not_known_is_refused() {
-        let of = |inner: &str| {
+    fn omitted_settings_are_false_and_unknown_ones_are_rejected() {
+        let parse_inner = |inner: &str| {
             let text =
                 format!("<PublicAccessBlockConfiguration>{inner}</PublicAccessBlockConfiguration>");
             parse(text.as_bytes())
         };
-        let wanted = PublicAccessBlock { block_public_policy: true, ..Default::default() };
+        let expected = PublicAccessBlock { block_public_policy: true, ..Default::default() };
 
-        assert_eq!(of("<BlockPublicPolicy>TRUE</BlockPublicPolicy>").unwrap(), wanted);
-        assert!(of("<BlockPublicPolicy>yes</BlockPublicPolicy>").is_err());
-        assert!(of("<BlockEverything>true</BlockEverything>").is_err());
+        assert_eq!(parse_inner("<BlockPublicPolicy>TRUE</BlockPublicPolicy>").unwrap(), expected);
+        assert!(parse_inner("<BlockPublicPolicy>yes</BlockPublicPolicy>").is_err());
+        assert!(parse_inner("<BlockEverything>true</BlockEverything>").is_err());
     }
 }

@@ -14,7 +14,7 @@ use crate::s3::request::headers;
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
-use super::locks;
+use super::lock_headers;
 use super::version::{self, VERSION_HEADER};
 
 /// The parameters of PutObject.
@@ -27,17 +27,21 @@ pub(crate) struct PutObject {
 
 impl PutObject {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        version::refuse(request)?;
-        let lock = locks::asked(request)?;
+        version::reject(request)?;
+        let lock = lock_headers::from_headers(request)?;
         let object = NewObject { lock, ..headers::new_object(&request.headers)? };
-        Ok(Self { key: request.key()?, object, condition: conditions::of_write(&request.headers)? })
+        Ok(Self {
+            key: request.key()?,
+            object,
+            condition: conditions::parse_write(&request.headers)?,
+        })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         check_size(&body)?;
-        locks::check(&call, &self.object)?;
+        lock_headers::check(&call, &self.object)?;
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
-        let encryption = encryption::new(&call, &self.key).await?;
+        let encryption = encryption::for_new_object(&call, &self.key).await?;
         let mut body = body.open();
         let bucket = call.bucket()?;
         let Self { key, object, condition } = self;
@@ -48,11 +52,11 @@ impl PutObject {
         let mut reply = reply::empty(StatusCode::OK);
         reply::etag(&mut reply, &receipt.head.etag);
         reply::checksums(&mut reply, &receipt.head.checksums);
-        encryption::tell(&mut reply, receipt.head.encryption.as_deref(), &call.request);
+        encryption::add_headers(&mut reply, receipt.head.encryption.as_deref(), &call.request);
         if let Some(expiration) = expiration(bucket, &receipt.head) {
             reply::set(&mut reply, EXPIRATION_HEADER, &expiration);
         }
-        if let Some(id) = version::made(&receipt.head) {
+        if let Some(id) = version::created_id(&receipt.head) {
             reply::set(&mut reply, VERSION_HEADER, &id);
         }
         reply::served(&mut reply, receipt.served);
@@ -65,7 +69,7 @@ impl PutObject {
 /// # Errors
 /// Returns `EntityTooLarge` if the length exceeds it.
 pub(super) fn check_size(body: &UnreadBody) -> Result<(), S3Error> {
-    let size = body.promise.length.unwrap_or_default();
+    let size = body.declared.length.unwrap_or_default();
     if size <= BODY_BYTES_MAX {
         return Ok(());
     }

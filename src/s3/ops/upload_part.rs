@@ -31,15 +31,15 @@ impl UploadPart {
         check_size(&body)?;
         let Self { key, upload, part } = self;
         // Authorize the part and read the upload's checksum algorithm before polling the body.
-        let (call, started) = call.authorize_upload(&key, upload).await?;
+        let (call, upload_summary) = call.authorize_upload(&key, upload).await?;
         let bucket = call.bucket()?;
-        encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
-        let promised = body.promise.compute.first().copied();
-        if let Some((wanted, _)) = started.object.begun_with() {
-            check_algorithm(wanted, promised)?;
-            body.promise.compute = vec![wanted];
+        encryption::check_not_blocked(&call, upload_summary.object.encryption.as_deref())?;
+        let declared = body.declared.compute.first().copied();
+        if let Some((expected, _)) = upload_summary.object.begun_with() {
+            check_algorithm(expected, declared)?;
+            body.declared.compute = vec![expected];
         }
-        let clients_key = encryption::OF_OBJECT.of(&call.request)?;
+        let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
         let part = NewPart { number: part, clients_key };
         let mut body = body.open();
         let receipt =
@@ -49,7 +49,7 @@ impl UploadPart {
         for sum in &receipt.head.checksums {
             reply::set(&mut reply, body::header_name(sum.algorithm), &sum.value);
         }
-        encryption::tell(&mut reply, receipt.head.encryption.as_deref(), &call.request);
+        encryption::add_headers(&mut reply, receipt.head.encryption.as_deref(), &call.request);
         reply::served(&mut reply, receipt.served);
         Ok(reply)
     }
@@ -58,17 +58,17 @@ impl UploadPart {
 /// Checks that a part uses the checksum algorithm of its upload. A part may omit the checksum, and
 /// the server then computes it.
 fn check_algorithm(
-    wanted: ChecksumAlgorithm,
+    expected: ChecksumAlgorithm,
     given: Option<ChecksumAlgorithm>,
 ) -> Result<(), S3Error> {
-    match given.filter(|given| *given != wanted) {
+    match given.filter(|given| *given != expected) {
         None => Ok(()),
         Some(given) => {
-            let (wanted, given) = (body::algorithm_name(wanted), body::algorithm_name(given));
+            let (expected, given) = (body::algorithm_name(expected), body::algorithm_name(given));
             let message = format!(
                 "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum \
                  Type: {}",
-                wanted.to_ascii_lowercase(),
+                expected.to_ascii_lowercase(),
                 given.to_ascii_lowercase()
             );
             Err(S3Error::with(Code::InvalidRequest, message))

@@ -8,14 +8,14 @@ use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
-use crate::s3::reply::slow::{self, Done, LateFailure};
+use crate::s3::reply::keepalive::{self, LateFailure, OperationOutput};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::range;
 use crate::s3::xml::Xml;
 use crate::types::{Key, UploadId};
 
-use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, copying};
+use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, run_copy};
 use super::upload_part::{part_number, upload_id};
 use super::version;
 
@@ -32,7 +32,7 @@ pub(crate) struct UploadPartCopy {
 
 impl UploadPartCopy {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
-        version::refuse(request)?;
+        version::reject(request)?;
         let range = request.header("x-amz-copy-source-range").map(str::to_owned);
         let (upload, part) = (upload_id(request)?, part_number(request)?);
         let source = CopySource::parse(request)?;
@@ -40,21 +40,22 @@ impl UploadPartCopy {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (call, started) = call.authorize_upload(&self.key, self.upload).await?;
-        encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
-        let announced = encryption::headers(started.object.encryption.as_deref(), &call.request);
+        let (call, upload_summary) = call.authorize_upload(&self.key, self.upload).await?;
+        encryption::check_not_blocked(&call, upload_summary.object.encryption.as_deref())?;
+        let early_headers =
+            encryption::headers(upload_summary.object.encryption.as_deref(), &call.request);
         let reader = self.source.open(&call).await?;
         let range = self.range(reader.head.size)?;
-        let clients_key = encryption::OF_OBJECT.of(&call.request)?;
+        let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
         let version = reader.head.version.map(|version| version.to_string());
-        let own = call.clone();
-        let work = copying(call.clone(), range.end - range.start, async move {
-            let compute = started.object.begun_with().map(|(algorithm, _)| algorithm);
+        let owned_call = call.clone();
+        let work = run_copy(call.clone(), range.end - range.start, async move {
+            let compute = upload_summary.object.begun_with().map(|(algorithm, _)| algorithm);
             let mut body = CopyBody::new(&reader, range, compute);
             let Self { key, upload, part, .. } = self;
-            let bucket = own.bucket()?;
+            let bucket = owned_call.bucket()?;
             let part = NewPart { number: part, clients_key };
-            let catalog = own.catalog();
+            let catalog = owned_call.catalog();
             let receipt = match reader.head.encryption {
                 Some(_) => {
                     catalog
@@ -70,12 +71,13 @@ impl UploadPartCopy {
             for sum in &receipt.head.checksums {
                 reply::part_checksum_element(&mut xml, sum);
             }
-            let encrypted = encryption::headers(receipt.head.encryption.as_deref(), &own.request);
+            let encrypted =
+                encryption::headers(receipt.head.encryption.as_deref(), &owned_call.request);
             let version = version.map(|id| (SOURCE_VERSION_HEADER, id));
             let headers = version.into_iter().chain(encrypted).collect();
-            Ok(Done { document: xml, served: receipt.served, headers })
+            Ok(OperationOutput { document: xml, served: receipt.served, headers })
         });
-        slow::answer(&call, LateFailure::Told, announced, work).await
+        keepalive::respond(&call, LateFailure::ErrorDocument, early_headers, work).await
     }
 
     fn range(&self, size: u64) -> Result<Range<u64>, S3Error> {

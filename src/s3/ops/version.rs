@@ -13,7 +13,7 @@ pub(super) const VERSION_HEADER: &str = "x-amz-version-id";
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the value is not a valid version ID.
-pub(in crate::s3) fn asked(request: &Request) -> Result<Option<VersionId>, S3Error> {
+pub(in crate::s3) fn requested(request: &Request) -> Result<Option<VersionId>, S3Error> {
     request.query.get("versionId").map(parse).transpose()
 }
 
@@ -34,7 +34,7 @@ pub(super) fn parse(text: &str) -> Result<VersionId, S3Error> {
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the parameter is present.
-pub(super) fn refuse(request: &Request) -> Result<(), S3Error> {
+pub(super) fn reject(request: &Request) -> Result<(), S3Error> {
     if !request.query.has("versionId") {
         return Ok(());
     }
@@ -43,31 +43,31 @@ pub(super) fn refuse(request: &Request) -> Result<(), S3Error> {
 }
 
 /// Adds the version ID of an object to `reply`, if it has one.
-pub(super) fn tell(reply: &mut Reply, head: &ObjectRecord) {
-    if let Some(version) = head.version {
+pub(super) fn add_header(reply: &mut Reply, record: &ObjectRecord) {
+    if let Some(version) = record.version {
         reply::set(reply, VERSION_HEADER, &version.to_string());
     }
 }
 
 /// Returns the version ID to report for a write. Returns `None` if the bucket is unversioned or
 /// versioning is suspended.
-pub(super) fn made(head: &ObjectRecord) -> Option<String> {
-    let id = head.version.filter(|version| *version != VersionId::Null);
+pub(super) fn created_id(record: &ObjectRecord) -> Option<String> {
+    let id = record.version.filter(|version| *version != VersionId::Null);
     id.map(|version| version.to_string())
 }
 
 /// Builds the S3 error for reading a delete marker: 405 if the request specified the version, and
 /// 404 otherwise.
-pub(in crate::s3) fn is_marker(
+pub(in crate::s3) fn delete_marker_error(
     version: VersionId,
     modified: crate::env::UnixMillis,
-    asked: Option<VersionId>,
+    requested: Option<VersionId>,
 ) -> S3Error {
-    let code = if asked.is_some() { Code::MethodNotAllowed } else { Code::NoSuchKey };
+    let code = if requested.is_some() { Code::MethodNotAllowed } else { Code::NoSuchKey };
     let mut error = S3Error::new(code)
         .header("x-amz-delete-marker", "true")
         .header(VERSION_HEADER, version.to_string());
-    if asked.is_some() {
+    if requested.is_some() {
         let date = crate::s3::dates::http(modified);
         error = error.header("last-modified", date).header("allow", "DELETE");
     }

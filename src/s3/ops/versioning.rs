@@ -8,14 +8,14 @@ use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Schema, Xml};
 
 /// Size limit for a `VersioningConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Shape = Shape::of(
+const SHAPE: Schema = Schema::of(
     "VersioningConfiguration",
     // The S3 schema and the S3 API reference spell this element differently.
-    &[Shape::text("Status"), Shape::text("MfaDelete"), Shape::text("MFADelete")],
+    &[Schema::text("Status"), Schema::text("MfaDelete"), Schema::text("MFADelete")],
 );
 
 /// The GetBucketVersioning operation, which has no parameters.
@@ -45,7 +45,7 @@ pub(crate) struct PutBucketVersioning;
 impl PutBucketVersioning {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         match request.headers.contains_key("x-amz-mfa") {
-            true => Err(S3Error::header_not_served("x-amz-mfa")),
+            true => Err(S3Error::unsupported_header("x-amz-mfa")),
             false => Ok(Self),
         }
     }
@@ -87,17 +87,17 @@ mod tests {
     use crate::registry::Versioning;
 
     #[test]
-    fn a_configuration_says_enabled_or_suspended_and_nothing_else() {
-        let of = |inner: &str| {
+    fn the_status_must_be_enabled_or_suspended() {
+        let parse_inner = |inner: &str| {
             let text = format!("<VersioningConfiguration>{inner}</VersioningConfiguration>");
             parse(text.as_bytes()).ok()
         };
 
-        assert_eq!(of("<Status>Enabled</Status>"), Some(Versioning::Enabled));
+        assert_eq!(parse_inner("<Status>Enabled</Status>"), Some(Versioning::Enabled));
         let off = "<MFADelete>Disabled</MFADelete><Status>Suspended</Status>";
-        assert_eq!(of(off), Some(Versioning::Suspended));
-        for wrong in ["", "<Status/>", "<Status>On</Status>", "<MfaDelete>Enabled</MfaDelete>"] {
-            assert_eq!(of(wrong), None, "{wrong}");
+        assert_eq!(parse_inner(off), Some(Versioning::Suspended));
+        for invalid in ["", "<Status/>", "<Status>On</Status>", "<MfaDelete>Enabled</MfaDelete>"] {
+            assert_eq!(parse_inner(invalid), None, "{invalid}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Builders for S3 responses: bodies, common headers and error documents.
 
-pub(super) mod slow;
+pub(super) mod keepalive;
 
 use axum::body::Body;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
@@ -30,7 +30,7 @@ pub(crate) struct RequestIds {
 
 impl RequestIds {
     /// Generates random IDs.
-    pub(crate) fn draw(entropy: &dyn Entropy) -> Self {
+    pub(crate) fn generate(entropy: &dyn Entropy) -> Self {
         let request = format!("{:016X}", entropy.next_u64());
         Self { request, host: hex::encode(entropy.next_id()) }
     }

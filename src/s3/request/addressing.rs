@@ -64,32 +64,35 @@ const CHECKSUM_HEADERS: [&str; 3] =
     ["x-amz-checksum-", "x-amz-sdk-checksum-algorithm", "x-amz-trailer"];
 
 /// Parameters that apply to object listings but not to ListBuckets.
-const LISTING: [&str; 7] =
+const LISTING_PARAMETERS: [&str; 7] =
     ["delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "start-after"];
 
-/// Rejects `request` if it appears to be intended for the bucket in its host. `is_callers` returns
+/// Rejects `request` if it appears to be intended for the bucket in its host. `is_caller_bucket` returns
 /// whether the caller has a bucket with the given name.
 ///
 /// # Errors
 /// Returns `InvalidRequest`, or `MethodNotAllowed` for a method that needs a bucket. The message
 /// explains what to configure.
-pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Result<(), S3Error> {
+pub(crate) fn check(
+    request: &Request,
+    is_caller_bucket: impl Fn(&str) -> bool,
+) -> Result<(), S3Error> {
     if request.host_bucket.is_some() || request.key.is_some() {
         return Ok(());
     }
     let Some(bucket) = &request.bucket else { return check_account(request) };
-    if let Some(sign) = sign_of_object(request) {
+    if let Some(evidence) = object_evidence(request) {
         let message = format!(
             "This request was parsed as a path-style request for the bucket '{bucket}', but it \
-             has a parameter or header that applies only to objects ({sign}). Nothing was \
+             has a parameter or header that applies only to objects ({evidence}). Nothing was \
              changed. {}",
             advice(request)
         );
         return Err(S3Error::with(Code::InvalidRequest, message));
     }
     let hosts = auth::bucket_domain_splits(&request.host).into_iter();
-    let mut hosts = hosts.filter(|(name, _)| name != bucket && is_callers(name));
-    match hosts.next().filter(|_| fits_both(request)) {
+    let mut hosts = hosts.filter(|(name, _)| name != bucket && is_caller_bucket(name));
+    match hosts.next().filter(|_| is_ambiguous(request)) {
         None => Ok(()),
         Some((name, domain)) => {
             let message = format!(
@@ -109,13 +112,13 @@ pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Res
 pub(crate) fn explain(
     mut error: S3Error,
     request: &Request,
-    is_callers: impl Fn(&str) -> bool,
+    is_caller_bucket: impl Fn(&str) -> bool,
 ) -> S3Error {
     if error.code != Code::NoSuchBucket || request.host_bucket.is_some() {
         return error;
     }
     let mut hosts = auth::bucket_domain_splits(&request.host).into_iter();
-    if let Some((name, domain)) = hosts.find(|(name, _)| is_callers(name)) {
+    if let Some((name, domain)) = hosts.find(|(name, _)| is_caller_bucket(name)) {
         error.message = format!(
             "{} The host starts with the name of your bucket '{name}'. To address that bucket, \
              add '{domain}' to s3.root_domains on every node.",
@@ -129,20 +132,20 @@ pub(crate) fn explain(
 /// Checks a request without a bucket. ListBuckets is the only valid operation.
 fn check_account(request: &Request) -> Result<(), S3Error> {
     let query = request.query.pairs.iter();
-    let mut signs = query.filter_map(|(name, value)| match (name.as_str(), value.as_deref()) {
-        ("x-id", Some(value)) => (!matches!(value, "ListBuckets" | "ListDirectoryBuckets"))
-            .then(|| format!("x-id={value}")),
-        (name, _) => {
-            (LISTING.contains(&name) || SUB_RESOURCES.contains(&name)).then(|| name.to_owned())
-        }
-    });
-    let (code, sign) = match (&request.method, signs.next()) {
+    let mut candidates =
+        query.filter_map(|(name, value)| match (name.as_str(), value.as_deref()) {
+            ("x-id", Some(value)) => (!matches!(value, "ListBuckets" | "ListDirectoryBuckets"))
+                .then(|| format!("x-id={value}")),
+            (name, _) => (LISTING_PARAMETERS.contains(&name) || SUB_RESOURCES.contains(&name))
+                .then(|| name.to_owned()),
+        });
+    let (code, evidence) = match (&request.method, candidates.next()) {
         (&Method::GET, None) => return Ok(()),
-        (&Method::GET, Some(sign)) => (Code::InvalidRequest, sign),
+        (&Method::GET, Some(evidence)) => (Code::InvalidRequest, evidence),
         (method, _) => (Code::MethodNotAllowed, method.to_string()),
     };
     let message = format!(
-        "This request requires a bucket ({sign}) but does not specify one. {}",
+        "This request requires a bucket ({evidence}) but does not specify one. {}",
         advice(request)
     );
     Err(S3Error::with(code, message))
@@ -166,8 +169,8 @@ fn advice(request: &Request) -> String {
 
 /// Returns a parameter or header that shows that a request with a single path segment is intended
 /// for an object.
-fn sign_of_object(request: &Request) -> Option<String> {
-    let of_query = request.query.pairs.iter().find_map(|(name, value)| {
+fn object_evidence(request: &Request) -> Option<String> {
+    let from_query = request.query.pairs.iter().find_map(|(name, value)| {
         let value = value.as_deref().unwrap_or_default();
         let has_value = !value.is_empty()
             && (OBJECT_PARAMETERS.contains(&name.as_str()) || name.starts_with("response-"));
@@ -180,15 +183,17 @@ fn sign_of_object(request: &Request) -> Option<String> {
             _ => None,
         }
     });
-    of_query.or_else(|| {
+    from_query.or_else(|| {
         // Requests for bucket settings also use some of these headers.
         let is_plain = !request.query.pairs.iter().any(|(name, _)| is_resource(name));
-        let of_objects = if is_plain { object_headers(&request.method) } else { &[] };
-        let sums: &[&str] = match request.method {
-            Method::PUT if is_plain && !brings_document(request) => &CHECKSUM_HEADERS,
+        let object_prefixes = if is_plain { object_headers(&request.method) } else { &[] };
+        let checksum_prefixes: &[&str] = match request.method {
+            Method::PUT if is_plain && !has_body(request) => &CHECKSUM_HEADERS,
             _ => &[],
         };
-        let begins = |name: &str| of_objects.iter().chain(sums).any(|it| name.starts_with(it));
+        let begins = |name: &str| {
+            object_prefixes.iter().chain(checksum_prefixes).any(|it| name.starts_with(it))
+        };
         let mut names = request.headers.keys().map(http::HeaderName::as_str);
         names.find(|name| begins(name)).map(str::to_owned)
     })
@@ -212,15 +217,16 @@ fn object_headers(method: &Method) -> &'static [&'static str] {
 
 /// Returns whether the request is valid for both a bucket and an object, and confusing the two
 /// would be harmful.
-fn fits_both(request: &Request) -> bool {
+fn is_ambiguous(request: &Request) -> bool {
     let mut names = request.query.pairs.iter().map(|(name, _)| name.as_str());
-    let of_bucket = ["x-amz-bucket-object-lock-enabled", "x-amz-object-ownership", "x-quorate-n"];
-    let creates = of_bucket.iter().any(|name| request.headers.contains_key(*name));
+    let bucket_headers =
+        ["x-amz-bucket-object-lock-enabled", "x-amz-object-ownership", "x-quorate-n"];
+    let creates = bucket_headers.iter().any(|name| request.headers.contains_key(*name));
     match request.method {
-        Method::GET => names.all(is_signing),
-        Method::DELETE => names.all(|name| is_signing(name) || name == "tagging"),
+        Method::GET => names.all(is_signature_parameter),
+        Method::DELETE => names.all(|name| is_signature_parameter(name) || name == "tagging"),
         Method::PUT if names.clone().any(|name| matches!(name, "acl" | "tagging")) => true,
-        Method::PUT => names.all(is_signing) && !creates && !brings_document(request),
+        Method::PUT => names.all(is_signature_parameter) && !creates && !has_body(request),
         _ => false,
     }
 }
@@ -230,13 +236,13 @@ fn is_resource(name: &str) -> bool {
 }
 
 /// Returns whether `name` is a parameter of a Version 2 or Version 4 signature.
-fn is_signing(name: &str) -> bool {
+fn is_signature_parameter(name: &str) -> bool {
     name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"))
         || matches!(name, "AWSAccessKeyId" | "Expires" | "Signature")
 }
 
 /// Returns whether the request has a body, or may have one.
-fn brings_document(request: &Request) -> bool {
+fn has_body(request: &Request) -> bool {
     let length =
         request.header("x-amz-decoded-content-length").or(request.header("content-length"));
     match length {
@@ -261,12 +267,12 @@ mod tests {
     }
 
     /// Checks a request from a caller that has the buckets `mybucket` and `storage`.
-    fn refused(line: &str, host: &str, header: Option<&str>) -> Option<S3Error> {
+    fn rejection(line: &str, host: &str, header: Option<&str>) -> Option<S3Error> {
         check(&request(line, host, header), |name| ["mybucket", "storage"].contains(&name)).err()
     }
 
     #[test]
-    fn requests_for_objects_give_themselves_away_at_any_host() {
+    fn object_only_parameters_are_detected_for_any_host() {
         for (line, header) in [
             ("DELETE /photos?x-id=DeleteObject", None),
             ("PUT /photos?x-id=PutObject", None),
@@ -290,7 +296,8 @@ mod tests {
             ("POST /?delete", None),
         ] {
             for host in ["127.0.0.1:9000", "store", "other.s3.example.org"] {
-                let error = refused(line, host, header).unwrap_or_else(|| panic!("{host} {line}"));
+                let error =
+                    rejection(line, host, header).unwrap_or_else(|| panic!("{host} {line}"));
                 assert!(error.message.contains("s3.root_domains"), "{line}: {error}");
             }
             let known = request(line, "photos.s3.known.org", header);
@@ -299,8 +306,8 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_begins_with_a_bucket_decides_what_nothing_else_does() {
-        for (line, header, is_refused) in [
+    fn an_ambiguous_request_is_rejected_if_the_host_starts_with_a_bucket() {
+        for (line, header, is_rejected) in [
             ("DELETE /photos", None, true),
             ("DELETE /photos?tagging", None, true),
             ("PUT /photos", None, true),
@@ -327,19 +334,19 @@ mod tests {
             ("GET /?x-id=ListBuckets", None, false),
             ("GET /?prefix=a&max-buckets=5", None, false),
         ] {
-            let error = refused(line, "storage.example.org:9000", header);
-            assert_eq!(error.is_some(), is_refused, "{line} {header:?}");
+            let error = rejection(line, "storage.example.org:9000", header);
+            assert_eq!(error.is_some(), is_rejected, "{line} {header:?}");
             let both = ["'example.org'", "'storage.example.org'", "s3.root_domains"];
-            let told = |error: S3Error| both.iter().all(|word| error.message.contains(word));
-            assert!(error.is_none_or(told), "{line}");
+            let has_hint = |error: S3Error| both.iter().all(|word| error.message.contains(word));
+            assert!(error.is_none_or(has_hint), "{line}");
             for host in ["s3.example.org", "storage", "127.0.0.1:9000", "storage.s3.known.org"] {
-                assert!(refused(line, host, header).is_none(), "{host} {line}");
+                assert!(rejection(line, host, header).is_none(), "{host} {line}");
             }
         }
     }
 
     #[test]
-    fn a_missing_bucket_may_be_the_first_part_of_a_key() {
+    fn no_such_bucket_includes_a_hint_about_root_domains() {
         let explained = |host: &str| {
             let request = request("PUT /photos/a", host, None);
             explain(Code::NoSuchBucket.into(), &request, |name| name == "mybucket").message

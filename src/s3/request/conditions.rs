@@ -9,9 +9,9 @@ use crate::s3::error::{Code, S3Error};
 
 /// The result of evaluating the conditional headers against an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ConditionResult {
     /// All conditions are satisfied.
-    Holds,
+    Satisfied,
     /// A read must return 304 Not Modified.
     NotModified,
     /// The request must fail with 412 Precondition Failed.
@@ -19,20 +19,20 @@ pub(crate) enum Verdict {
 }
 
 /// The header names of one set of conditions.
-struct Names {
+struct HeaderNames {
     matches: &'static str,
     none_match: &'static str,
     modified: &'static str,
     unmodified: &'static str,
 }
 
-const READ: Names = Names {
+const READ: HeaderNames = HeaderNames {
     matches: "if-match",
     none_match: "if-none-match",
     modified: "if-modified-since",
     unmodified: "if-unmodified-since",
 };
-const COPY_SOURCE: Names = Names {
+const COPY_SOURCE: HeaderNames = HeaderNames {
     matches: "x-amz-copy-source-if-match",
     none_match: "x-amz-copy-source-if-none-match",
     modified: "x-amz-copy-source-if-modified-since",
@@ -40,54 +40,54 @@ const COPY_SOURCE: Names = Names {
 };
 
 /// Evaluates the conditions of a GET or HEAD request.
-pub(crate) fn of_read(headers: &HeaderMap, head: &ObjectRecord) -> Verdict {
-    judge(headers, head, &READ)
+pub(crate) fn evaluate_read(headers: &HeaderMap, record: &ObjectRecord) -> ConditionResult {
+    evaluate(headers, record, &READ)
 }
 
 /// Evaluates the conditions on the source of a copy. A result that would be a 304 for a read is a
 /// failure here.
-pub(crate) fn of_copy_source(headers: &HeaderMap, head: &ObjectRecord) -> Verdict {
-    match judge(headers, head, &COPY_SOURCE) {
-        Verdict::Holds => Verdict::Holds,
-        Verdict::NotModified | Verdict::Failed => Verdict::Failed,
+pub(crate) fn evaluate_copy_source(headers: &HeaderMap, record: &ObjectRecord) -> ConditionResult {
+    match evaluate(headers, record, &COPY_SOURCE) {
+        ConditionResult::Satisfied => ConditionResult::Satisfied,
+        ConditionResult::NotModified | ConditionResult::Failed => ConditionResult::Failed,
     }
 }
 
 /// Returns whether a copy has any condition on its source.
 pub(crate) fn has_copy_source(headers: &HeaderMap) -> bool {
-    let Names { matches, none_match, modified, unmodified } = COPY_SOURCE;
+    let HeaderNames { matches, none_match, modified, unmodified } = COPY_SOURCE;
     [matches, none_match, modified, unmodified].iter().any(|name| headers.contains_key(*name))
 }
 
 /// Returns whether the `Range` header applies, given `If-Range`.
-pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectRecord) -> bool {
+pub(crate) fn range_applies(headers: &HeaderMap, record: &ObjectRecord) -> bool {
     let Some(value) = headers.get("if-range").and_then(|value| value.to_str().ok()) else {
         return true;
     };
     match dates::parse_http(value) {
         // The date must match `Last-Modified` exactly (RFC 9110 §13.1.5).
-        Some(date) => dates::seconds(head.modified) == date,
-        None => names_etag(value, &head.etag),
+        Some(date) => dates::seconds(record.modified) == date,
+        None => matches_etag(value, &record.etag),
     }
 }
 
-fn judge(headers: &HeaderMap, head: &ObjectRecord, names: &Names) -> Verdict {
+fn evaluate(headers: &HeaderMap, record: &ObjectRecord, names: &HeaderNames) -> ConditionResult {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     // An invalid date is ignored (RFC 9110 §13.1.3).
     let date = |name: &str| text(name).and_then(dates::parse_http);
-    let modified = dates::seconds(head.modified);
+    let modified = dates::seconds(record.modified);
     let unchanged = match text(names.matches) {
-        Some(tags) => names_etag(tags, &head.etag),
+        Some(tags) => matches_etag(tags, &record.etag),
         None => date(names.unmodified).is_none_or(|date| modified <= date),
     };
     if !unchanged {
-        return Verdict::Failed;
+        return ConditionResult::Failed;
     }
-    let news = match text(names.none_match) {
-        Some(tags) => !names_etag(tags, &head.etag),
+    let is_modified = match text(names.none_match) {
+        Some(tags) => !matches_etag(tags, &record.etag),
         None => date(names.modified).is_none_or(|date| modified > date),
     };
-    if news { Verdict::Holds } else { Verdict::NotModified }
+    if is_modified { ConditionResult::Satisfied } else { ConditionResult::NotModified }
 }
 
 /// Parses the condition that a write places on the object that it overwrites.
@@ -95,20 +95,20 @@ fn judge(headers: &HeaderMap, head: &ObjectRecord, names: &Names) -> Verdict {
 /// # Errors
 /// Returns `NotImplemented` for a date condition, which writes cannot enforce, or for a combination
 /// of conditions.
-pub(crate) fn of_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
+pub(crate) fn parse_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     for name in ["if-modified-since", "if-unmodified-since"] {
         if headers.contains_key(name) {
-            return Err(S3Error::conditional_write(name));
+            return Err(S3Error::unsupported_condition(name));
         }
     }
     match (text("if-match"), text("if-none-match")) {
         (None, None) => Ok(WriteCondition::Always),
-        (Some(tags), None) => Ok(WriteCondition::Matches(tags_of(tags))),
+        (Some(tags), None) => Ok(WriteCondition::Matches(parse_etags(tags))),
         (None, Some(tags)) if tags.trim() == "*" => Ok(WriteCondition::Absent),
-        (None, Some(tags)) => Ok(WriteCondition::Differs(tags_of(tags))),
+        (None, Some(tags)) => Ok(WriteCondition::Differs(parse_etags(tags))),
         (Some(_), Some(_)) => {
-            Err(S3Error::conditional_write("If-None-Match together with If-Match"))
+            Err(S3Error::unsupported_condition("If-None-Match together with If-Match"))
         }
     }
 }
@@ -116,16 +116,18 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
 /// Parses the condition of a delete, which may test the ETag, size and modification time.
 ///
 /// # Errors
-/// Returns the same errors as [`of_write`], or `InvalidArgument` for an invalid size or date.
-pub(crate) fn of_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
+/// Returns the same errors as [`parse_write`], or `InvalidArgument` for an invalid size or date.
+pub(crate) fn parse_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let (size, modified) = (text("x-amz-if-match-size"), text("x-amz-if-match-last-modified-time"));
     if size.is_some() || modified.is_some() {
-        return likeness(text("if-match"), size, modified);
+        return match_attributes(text("if-match"), size, modified);
     }
-    match of_write(headers)? {
+    match parse_write(headers)? {
         // Treat a single ETag as DeleteObjects does.
-        WriteCondition::Matches(tags) if tags.len() == 1 => likeness(text("if-match"), None, None),
+        WriteCondition::Matches(tags) if tags.len() == 1 => {
+            match_attributes(text("if-match"), None, None)
+        }
         other => Ok(other),
     }
 }
@@ -134,7 +136,7 @@ pub(crate) fn of_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> 
 ///
 /// # Errors
 /// Returns `InvalidArgument` for an invalid size or date.
-pub(crate) fn likeness(
+pub(crate) fn match_attributes(
     etag: Option<&str>,
     size: Option<&str>,
     modified: Option<&str>,
@@ -150,7 +152,7 @@ pub(crate) fn likeness(
         let date = dates::parse_http(text.trim()).or_else(|| dates::parse_iso(text.trim()));
         date.ok_or_else(|| invalid(text))
     });
-    let etag = etag.and_then(|tag| tags_of(tag).into_iter().next());
+    let etag = etag.and_then(|tag| parse_etags(tag).into_iter().next());
     if etag.is_none() && size.is_none() && modified.is_none() {
         return Ok(WriteCondition::Always);
     }
@@ -159,7 +161,7 @@ pub(crate) fn likeness(
 }
 
 /// Returns whether the outcome of `condition` reveals more about an object than its existence.
-pub(crate) fn tells(condition: &WriteCondition) -> bool {
+pub(crate) fn reveals_object(condition: &WriteCondition) -> bool {
     let named = |tag: &String| tag != "*";
     match condition {
         WriteCondition::Matches(tags) | WriteCondition::Differs(tags) => tags.iter().any(named),
@@ -171,21 +173,24 @@ pub(crate) fn tells(condition: &WriteCondition) -> bool {
 }
 
 /// Parses a list of entity tags, which may be quoted or unquoted.
-fn tags_of(list: &str) -> Vec<String> {
+fn parse_etags(list: &str) -> Vec<String> {
     let plain = |tag: &str| tag.trim().trim_start_matches("W/").trim_matches('"').to_owned();
     list.split(',').map(plain).collect()
 }
 
 /// Returns whether a list of entity tags matches `etag`.
-fn names_etag(list: &str, etag: &str) -> bool {
-    list.trim() == "*" || tags_of(list).iter().any(|tag| tag == etag)
+fn matches_etag(list: &str, etag: &str) -> bool {
+    list.trim() == "*" || parse_etags(list).iter().any(|tag| tag == etag)
 }
 
 #[cfg(test)]
 mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue};
 
-    use super::{Verdict, of_copy_source, of_delete, of_read, range_applies, tells};
+    use super::{
+        ConditionResult, evaluate_copy_source, evaluate_read, parse_delete, range_applies,
+        reveals_object,
+    };
     use crate::catalog::{ObjectLock, ObjectRecord, ObjectSettings};
     use crate::env::UnixMillis;
     use crate::types::Key;
@@ -193,7 +198,7 @@ mod tests {
     const BEFORE: &str = "Wed, 21 Oct 2015 07:27:59 GMT";
     const SAME: &str = "Wed, 21 Oct 2015 07:28:00 GMT";
 
-    fn head() -> ObjectRecord {
+    fn record() -> ObjectRecord {
         ObjectRecord {
             key: Key::new("k").unwrap(),
             version: None,
@@ -210,43 +215,47 @@ mod tests {
         }
     }
 
-    fn judged(pairs: &[(&'static str, &'static str)]) -> Verdict {
+    fn evaluate_pairs(pairs: &[(&'static str, &'static str)]) -> ConditionResult {
         let mut headers = HeaderMap::new();
         for (name, value) in pairs {
             headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
-        of_read(&headers, &head())
+        evaluate_read(&headers, &record())
     }
 
     #[test]
     fn each_condition_alone() {
         for (name, value, expected) in [
-            ("if-match", "\"abc\"", Verdict::Holds),
-            ("if-match", "abc", Verdict::Holds),
-            ("if-match", "\"x\", \"abc\"", Verdict::Holds),
-            ("if-match", "*", Verdict::Holds),
-            ("if-match", "\"x\"", Verdict::Failed),
-            ("if-none-match", "\"abc\"", Verdict::NotModified),
-            ("if-none-match", "\"x\"", Verdict::Holds),
-            ("if-modified-since", SAME, Verdict::NotModified),
-            ("if-modified-since", BEFORE, Verdict::Holds),
-            ("if-modified-since", "Wednesday, 21-Oct-15 07:28:00 GMT", Verdict::NotModified),
-            ("if-modified-since", "Wed Oct 21 07:28:00 2015", Verdict::NotModified),
-            ("if-modified-since", "nonsense", Verdict::Holds),
-            ("if-unmodified-since", "Wednesday, 21-Oct-15 07:27:59 GMT", Verdict::Failed),
-            ("if-unmodified-since", "Wed Oct 21 07:27:59 2015", Verdict::Failed),
-            ("if-unmodified-since", SAME, Verdict::Holds),
-            ("if-unmodified-since", BEFORE, Verdict::Failed),
+            ("if-match", "\"abc\"", ConditionResult::Satisfied),
+            ("if-match", "abc", ConditionResult::Satisfied),
+            ("if-match", "\"x\", \"abc\"", ConditionResult::Satisfied),
+            ("if-match", "*", ConditionResult::Satisfied),
+            ("if-match", "\"x\"", ConditionResult::Failed),
+            ("if-none-match", "\"abc\"", ConditionResult::NotModified),
+            ("if-none-match", "\"x\"", ConditionResult::Satisfied),
+            ("if-modified-since", SAME, ConditionResult::NotModified),
+            ("if-modified-since", BEFORE, ConditionResult::Satisfied),
+            (
+                "if-modified-since",
+                "Wednesday, 21-Oct-15 07:28:00 GMT",
+                ConditionResult::NotModified,
+            ),
+            ("if-modified-since", "Wed Oct 21 07:28:00 2015", ConditionResult::NotModified),
+            ("if-modified-since", "nonsense", ConditionResult::Satisfied),
+            ("if-unmodified-since", "Wednesday, 21-Oct-15 07:27:59 GMT", ConditionResult::Failed),
+            ("if-unmodified-since", "Wed Oct 21 07:27:59 2015", ConditionResult::Failed),
+            ("if-unmodified-since", SAME, ConditionResult::Satisfied),
+            ("if-unmodified-since", BEFORE, ConditionResult::Failed),
         ] {
-            assert_eq!(judged(&[(name, value)]), expected, "{name}: {value}");
+            assert_eq!(evaluate_pairs(&[(name, value)]), expected, "{name}: {value}");
         }
     }
 
     #[test]
-    fn a_range_applies_to_the_very_object_that_was_seen() {
+    fn if_range_requires_an_exact_match() {
         let applies = |value| {
             let header = (HeaderName::from_static("if-range"), HeaderValue::from_static(value));
-            range_applies(&HeaderMap::from_iter([header]), &head())
+            range_applies(&HeaderMap::from_iter([header]), &record())
         };
 
         assert!(applies(SAME) && applies("Wed Oct 21 07:28:00 2015") && applies("\"abc\""));
@@ -254,15 +263,19 @@ mod tests {
     }
 
     #[test]
-    fn tags_overrule_dates() {
-        let matched = judged(&[("if-match", "\"abc\""), ("if-unmodified-since", BEFORE)]);
-        let news = judged(&[("if-none-match", "\"x\""), ("if-modified-since", SAME)]);
+    fn etag_conditions_take_precedence_over_dates() {
+        let matched = evaluate_pairs(&[("if-match", "\"abc\""), ("if-unmodified-since", BEFORE)]);
+        let is_modified =
+            evaluate_pairs(&[("if-none-match", "\"x\""), ("if-modified-since", SAME)]);
 
-        assert_eq!((matched, news), (Verdict::Holds, Verdict::Holds));
+        assert_eq!(
+            (matched, is_modified),
+            (ConditionResult::Satisfied, ConditionResult::Satisfied)
+        );
     }
 
     #[test]
-    fn conditions_of_deletions_tell_of_contents_unless_anything_will_do() {
+    fn only_wildcard_conditions_reveal_nothing_about_an_object() {
         for (name, value, expected) in [
             ("if-match", "\"abc\"", true),
             ("if-match", "*", false),
@@ -274,9 +287,13 @@ mod tests {
                 HeaderName::from_static(name),
                 HeaderValue::from_static(value),
             )]);
-            assert_eq!(tells(&of_delete(&headers).unwrap()), expected, "{name}: {value}");
+            assert_eq!(
+                reveals_object(&parse_delete(&headers).unwrap()),
+                expected,
+                "{name}: {value}"
+            );
         }
-        assert!(!tells(&of_delete(&HeaderMap::new()).unwrap()));
+        assert!(!reveals_object(&parse_delete(&HeaderMap::new()).unwrap()));
     }
 
     #[test]
@@ -284,14 +301,18 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-copy-source-if-none-match", HeaderValue::from_static("\"abc\""));
 
-        assert_eq!(of_copy_source(&headers, &head()), Verdict::Failed);
+        assert_eq!(evaluate_copy_source(&headers, &record()), ConditionResult::Failed);
         for (name, date) in [
             ("x-amz-copy-source-if-modified-since", "Wednesday, 21-Oct-15 07:28:00 GMT"),
             ("x-amz-copy-source-if-unmodified-since", "Wed Oct 21 07:27:59 2015"),
         ] {
             let header = (HeaderName::from_static(name), HeaderValue::from_static(date));
             let headers = HeaderMap::from_iter([header]);
-            assert_eq!(of_copy_source(&headers, &head()), Verdict::Failed, "{name}");
+            assert_eq!(
+                evaluate_copy_source(&headers, &record()),
+                ConditionResult::Failed,
+                "{name}"
+            );
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::s3::features::encryption;
 use crate::s3::request::Request;
 
 /// Standard headers that are stored with an object and returned when it is read.
-const KEPT: [&str; 6] = [
+const STORED_HEADERS: [&str; 6] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -24,7 +24,7 @@ const METADATA_BYTES_MAX: usize = 2048;
 
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
-const KNOWN: [&str; 68] = [
+const KNOWN_HEADERS: [&str; 68] = [
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -95,7 +95,7 @@ const KNOWN: [&str; 68] = [
     "x-amz-transition-default-minimum-object-size",
 ];
 /// Headers that are accepted only with the listed values, which have no effect.
-const ONLY: [(&str, &[&str]); 3] = [
+const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
     ("x-amz-api-version", &["2006-03-01"]),
     // The restore status applies only to archived objects, and Quorate has none.
     ("x-amz-optional-object-attributes", &["RestoreStatus"]),
@@ -133,7 +133,7 @@ const EMPTY_IS_ABSENT: [&str; 22] = [
 
 /// Removes the headers in [`EMPTY_IS_ABSENT`] that are empty. Call this only after verifying the
 /// signature, which covers them.
-pub(crate) fn forget_empty(headers: &mut HeaderMap) {
+pub(crate) fn remove_empty(headers: &mut HeaderMap) {
     for name in EMPTY_IS_ABSENT {
         let mut values = headers.get_all(name).iter();
         if values.all(|value| value.as_bytes().trim_ascii().is_empty()) {
@@ -147,11 +147,13 @@ pub(crate) fn forget_empty(headers: &mut HeaderMap) {
 ///
 /// # Errors
 /// Returns `NotImplemented` or `InvalidArgument` with the name of the header.
-pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
+pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
     for (name, value) in &request.headers {
         let name = name.as_str();
-        if name.starts_with("x-quorate-") && ![LEVEL_HEADER, COPIES_HEADER].contains(&name) {
-            return Err(S3Error::header_not_served(name));
+        if name.starts_with("x-quorate-")
+            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER].contains(&name)
+        {
+            return Err(S3Error::unsupported_header(name));
         }
         if !name.starts_with("x-amz-") || name.starts_with("x-amz-meta-") {
             continue;
@@ -163,15 +165,15 @@ pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
             let value = if encryption::is_secret(name) { "" } else { value };
             return Err(S3Error::argument(name, value, message));
         }
-        if let Some((_, allowed)) = ONLY.iter().find(|(other, _)| *other == name) {
+        if let Some((_, allowed)) = RESTRICTED_VALUES.iter().find(|(other, _)| *other == name) {
             let harmless = allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value));
             if harmless {
                 continue;
             }
-            return Err(S3Error::header_not_served(name).detail("Value", value));
+            return Err(S3Error::unsupported_header(name).detail("Value", value));
         }
-        if KNOWN.binary_search(&name).is_err() && name != "x-amz-user-agent" {
-            return Err(S3Error::header_not_served(name));
+        if KNOWN_HEADERS.binary_search(&name).is_err() && name != "x-amz-user-agent" {
+            return Err(S3Error::unsupported_header(name));
         }
     }
     Ok(())
@@ -180,7 +182,7 @@ pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
 /// The header that sets the consistency level of a new bucket or of one request.
 pub(crate) const LEVEL_HEADER: &str = "x-quorate-level";
 /// The header that sets the replication factor of a new bucket.
-pub(crate) const COPIES_HEADER: &str = "x-quorate-n";
+pub(crate) const REPLICATION_FACTOR_HEADER: &str = "x-quorate-n";
 
 /// Parses the consistency level in `headers`, if present.
 ///
@@ -189,23 +191,24 @@ pub(crate) const COPIES_HEADER: &str = "x-quorate-n";
 pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
     let Some(value) = headers.get(LEVEL_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
-    let refused = |error: ParseLevelError| S3Error::argument(LEVEL_HEADER, text, error.to_string());
-    text.parse().map(Some).map_err(refused)
+    let invalid = |error: ParseLevelError| S3Error::argument(LEVEL_HEADER, text, error.to_string());
+    text.parse().map(Some).map_err(invalid)
 }
 
 /// Parses the replication factor in `headers`, if present.
 ///
 /// # Errors
 /// Returns `InvalidArgument` unless the value is between 1 and [`MAX_REPLICATION_FACTOR`].
-pub(crate) fn copies(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
-    let Some(value) = headers.get(COPIES_HEADER) else { return Ok(None) };
+pub(crate) fn replication_factor(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
+    let Some(value) = headers.get(REPLICATION_FACTOR_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     match text.parse::<u8>() {
         Ok(n) if (1..=MAX_REPLICATION_FACTOR).contains(&n) => Ok(Some(n)),
         _ => {
-            let message =
-                format!("{COPIES_HEADER} must be a number from 1 to {MAX_REPLICATION_FACTOR}");
-            Err(S3Error::argument(COPIES_HEADER, text, message))
+            let message = format!(
+                "{REPLICATION_FACTOR_HEADER} must be a number from 1 to {MAX_REPLICATION_FACTOR}"
+            );
+            Err(S3Error::argument(REPLICATION_FACTOR_HEADER, text, message))
         }
     }
 }
@@ -218,9 +221,9 @@ const CONDITIONS: [&str; 4] =
 ///
 /// # Errors
 /// Returns `NotImplemented` with the name of the header.
-pub(crate) fn refuse_conditions(request: &Request) -> Result<(), S3Error> {
+pub(crate) fn reject_conditions(request: &Request) -> Result<(), S3Error> {
     match CONDITIONS.iter().find(|name| request.headers.contains_key(**name)) {
-        Some(name) => Err(S3Error::conditional_write(name)),
+        Some(name) => Err(S3Error::unsupported_condition(name)),
         None => Ok(()),
     }
 }
@@ -245,11 +248,11 @@ pub(crate) fn class(headers: &HeaderMap) -> Result<Option<StorageClass>, S3Error
 /// # Errors
 /// Returns `MetadataTooLarge` or `InvalidStorageClass`.
 pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
-    let mut kept: Vec<(String, String)> = Vec::new();
+    let mut stored: Vec<(String, String)> = Vec::new();
     let mut metadata_bytes = 0;
     for name in headers.keys().map(http::HeaderName::as_str) {
         let metadata = name.strip_prefix("x-amz-meta-");
-        if metadata.is_none() && !KEPT.contains(&name) {
+        if metadata.is_none() && !STORED_HEADERS.contains(&name) {
             continue;
         }
         let values: Vec<String> = headers.get_all(name).iter().map(text).collect();
@@ -262,7 +265,7 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
             metadata_bytes += metadata.len() + value.chars().count();
         }
         if !value.is_empty() || metadata.is_some() {
-            kept.push((name.to_owned(), value));
+            stored.push((name.to_owned(), value));
         }
     }
     if metadata_bytes > METADATA_BYTES_MAX {
@@ -270,8 +273,8 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
             .detail("Size", metadata_bytes.to_string())
             .detail("MaxSizeAllowed", METADATA_BYTES_MAX.to_string()));
     }
-    kept.sort_unstable();
-    Ok(NewObject { headers: kept, class: class(headers)?, ..NewObject::default() })
+    stored.sort_unstable();
+    Ok(NewObject { headers: stored, class: class(headers)?, ..NewObject::default() })
 }
 
 /// Decodes a header value as Latin-1 (RFC 9110 §5.5), one character per byte, so that [`value`] can
@@ -300,7 +303,10 @@ fn without_aws_chunked(value: &str) -> String {
 mod tests {
     use http::{HeaderMap, HeaderValue, Request as HttpRequest};
 
-    use super::{KNOWN, copies, forget_empty, level, new_object, refuse_unserved, value};
+    use super::{
+        KNOWN_HEADERS, level, new_object, reject_unsupported, remove_empty, replication_factor,
+        value,
+    };
     use crate::s3::request::Request;
 
     fn with(name: &str, value: &str) -> Request {
@@ -310,18 +316,18 @@ mod tests {
 
     #[test]
     fn the_list_of_known_headers_is_sorted() {
-        assert!(KNOWN.is_sorted());
+        assert!(KNOWN_HEADERS.is_sorted());
     }
 
     #[test]
-    fn what_would_change_semantics_is_refused_and_what_changes_nothing_is_not() {
+    fn unsupported_headers_are_rejected_and_harmless_ones_accepted() {
         for (name, value) in [
             ("x-amz-api-version", "2030-01-01"),
             ("x-amz-website-redirect-location", "/"),
             ("x-amz-checksum-sha384", "AAAA"),
             ("x-amz-never-heard-of", "1"),
         ] {
-            assert!(refuse_unserved(&with(name, value)).is_err(), "{name}");
+            assert!(reject_unsupported(&with(name, value)).is_err(), "{name}");
         }
         for (name, value) in [
             ("x-amz-acl", "private"),
@@ -339,32 +345,32 @@ mod tests {
             // CloudFront sends this with every request.
             ("x-amz-cf-id", "c"),
         ] {
-            assert!(refuse_unserved(&with(name, value)).is_ok(), "{name}");
+            assert!(reject_unsupported(&with(name, value)).is_ok(), "{name}");
         }
     }
 
     #[test]
-    fn a_header_that_says_nothing_is_not_there() {
-        let left = |name: &str, value: &str| {
-            let mut headers = with(name, value).head.headers;
-            forget_empty(&mut headers);
+    fn an_empty_optional_header_is_removed() {
+        let is_retained = |name: &str, value: &str| {
+            let mut headers = with(name, value).base.headers;
+            remove_empty(&mut headers);
             headers.contains_key(name)
         };
 
         for name in super::EMPTY_IS_ABSENT {
-            assert!(!left(name, "") && left(name, "x"), "{name}");
+            assert!(!is_retained(name, "") && is_retained(name, "x"), "{name}");
         }
         for name in ["x-amz-meta-a", "x-amz-copy-source", "if-match", "x-amz-object-lock-mode"] {
-            assert!(left(name, ""), "{name}");
+            assert!(is_retained(name, ""), "{name}");
         }
     }
 
     #[test]
-    fn what_a_policy_may_judge_is_there_once() {
+    fn headers_used_by_policies_must_not_repeat() {
         let twice = |name: &str| {
             let request = HttpRequest::builder().uri("/b/k").header(name, "a").header(name, "b");
             let request = Request::parse(request.body(()).unwrap().into_parts().0, &[]).unwrap();
-            refuse_unserved(&request).is_err()
+            reject_unsupported(&request).is_err()
         };
 
         assert!(twice("x-amz-acl") && twice("x-amz-grant-read") && twice("x-amz-tagging"));
@@ -372,25 +378,28 @@ mod tests {
     }
 
     #[test]
-    fn levels_and_copies_that_make_no_sense_are_refused() {
-        let of = |name: &str, value: &str| with(name, value).headers.clone();
+    fn invalid_levels_and_replication_factors_are_rejected() {
+        let headers_with = |name: &str, value: &str| with(name, value).headers.clone();
 
         assert_eq!(
-            level(&of("x-quorate-level", "r=1,w=2")).unwrap().unwrap().to_string(),
+            level(&headers_with("x-quorate-level", "r=1,w=2")).unwrap().unwrap().to_string(),
             "r=1,w=2"
         );
-        assert_eq!(level(&of("x-other", "1")).unwrap(), None);
-        assert!(level(&of("x-quorate-level", "most")).is_err());
-        assert_eq!(copies(&of("x-quorate-n", "5")).unwrap(), Some(5));
-        for wrong in ["0", "17", "-1", "three"] {
-            assert!(copies(&of("x-quorate-n", wrong)).is_err(), "{wrong}");
+        assert_eq!(level(&headers_with("x-other", "1")).unwrap(), None);
+        assert!(level(&headers_with("x-quorate-level", "most")).is_err());
+        assert_eq!(replication_factor(&headers_with("x-quorate-n", "5")).unwrap(), Some(5));
+        for invalid in ["0", "17", "-1", "three"] {
+            assert!(
+                replication_factor(&headers_with("x-quorate-n", invalid)).is_err(),
+                "{invalid}"
+            );
         }
-        assert!(refuse_unserved(&with("x-quorate-w", "1")).is_err());
-        assert!(refuse_unserved(&with("x-quorate-level", "all")).is_ok());
+        assert!(reject_unsupported(&with("x-quorate-w", "1")).is_err());
+        assert!(reject_unsupported(&with("x-quorate-level", "all")).is_ok());
     }
 
     #[test]
-    fn metadata_comes_back_byte_for_byte() {
+    fn metadata_round_trips_byte_for_byte() {
         for bytes in [&b"caf\xe9"[..], "café".as_bytes(), b"plain"] {
             let mut headers = HeaderMap::new();
             headers.insert("x-amz-meta-a", HeaderValue::from_bytes(bytes).unwrap());
@@ -402,14 +411,14 @@ mod tests {
     }
 
     #[test]
-    fn the_framing_is_no_content_encoding() {
-        for (given, kept) in [("aws-chunked", None), ("aws-chunked, gzip", Some("gzip"))] {
+    fn aws_chunked_is_not_stored_as_a_content_encoding() {
+        for (given, stored) in [("aws-chunked", None), ("aws-chunked, gzip", Some("gzip"))] {
             let mut headers = HeaderMap::new();
             headers.insert("content-encoding", HeaderValue::from_static(given));
 
             let object = new_object(&headers).unwrap();
 
-            assert_eq!(object.headers.first().map(|(_, value)| value.as_str()), kept);
+            assert_eq!(object.headers.first().map(|(_, value)| value.as_str()), stored);
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::types::{InvalidKey, Key};
 use crate::s3::error::{Code, S3Error};
 
 /// Query parameters that belong to a Version 4 signature and must not be converted to headers.
-const PRESIGNING: [&str; 8] = [
+const SIGNATURE_PARAMETERS: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
     "x-amz-credential",
@@ -43,7 +43,7 @@ pub(crate) struct FormSignature {
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The method, path, query, headers and host.
-    pub(crate) head: RequestParts,
+    pub(crate) base: RequestParts,
     /// The bucket from the path or the virtual host.
     pub(crate) bucket: Option<String>,
     /// The object key, not yet validated.
@@ -56,29 +56,29 @@ impl Request {
     /// Calls [`Request::of`], treating only subdomains of `root_domains` as buckets.
     #[cfg(test)]
     pub(crate) fn parse(parts: Parts, root_domains: &[String]) -> Result<Self, S3Error> {
-        Self::of(parts, |host| bucket_of_host(host, root_domains, |_| false))
+        Self::from_parts(parts, |host| bucket_of_host(host, root_domains, |_| false))
     }
 
     /// Parses `parts`. `bucket_of_host` extracts the bucket from a host name.
     ///
     /// # Errors
     /// Returns `InvalidURI` if the path or query cannot be decoded.
-    pub(crate) fn of(
+    pub(crate) fn from_parts(
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Self, S3Error> {
-        let head = RequestParts::parse(parts, bucket_of_host)?;
-        let rest = head.path.strip_prefix('/').unwrap_or(&head.path);
-        let (bucket, key) = match &head.host_bucket {
+        let base = RequestParts::parse(parts, bucket_of_host)?;
+        let rest = base.path.strip_prefix('/').unwrap_or(&base.path);
+        let (bucket, key) = match &base.host_bucket {
             Some(bucket) => (bucket.clone(), rest),
             None => match rest.split_once('/') {
                 Some((bucket, key)) => (bucket.to_owned(), key),
                 None => (rest.to_owned(), ""),
             },
         };
-        let filled = |text: String| Some(text).filter(|text| !text.is_empty());
-        let key = filled(key.to_owned());
-        Ok(Self { bucket: filled(bucket), key, head, form: None })
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+        let key = non_empty(key.to_owned());
+        Ok(Self { bucket: non_empty(bucket), key, base, form: None })
     }
 
     /// Copies the `x-amz-*` query parameters of a presigned URL into the headers. SDKs move headers
@@ -86,11 +86,11 @@ impl Request {
     /// Checksums are not copied, because the JavaScript SDK signs the checksum of an empty body
     /// into every URL.
     pub(crate) fn adopt_presigned_headers(&mut self) {
-        let RequestParts { query, headers, .. } = &mut self.head;
+        let RequestParts { query, headers, .. } = &mut self.base;
         for (name, value) in &query.pairs {
             let name = name.to_ascii_lowercase();
             let adopted = name.starts_with("x-amz-")
-                && !PRESIGNING.contains(&name.as_str())
+                && !SIGNATURE_PARAMETERS.contains(&name.as_str())
                 && !name.contains("checksum")
                 && !headers.contains_key(&name);
             let value = value.as_deref().unwrap_or_default();
@@ -141,7 +141,7 @@ impl Deref for Request {
     type Target = RequestParts;
 
     fn deref(&self) -> &RequestParts {
-        &self.head
+        &self.base
     }
 }
 

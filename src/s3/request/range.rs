@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// The result of applying a `Range` header to an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum RequestedRange {
     /// The whole object. As in S3, multiple ranges and malformed ranges are ignored.
     Whole,
     /// This byte range of the object.
@@ -14,22 +14,22 @@ pub(crate) enum Asked {
 }
 
 /// Applies the `Range` header value `header` to an object of `size` bytes.
-pub(crate) fn parse(header: &str, size: u64) -> Asked {
+pub(crate) fn parse(header: &str, size: u64) -> RequestedRange {
     let Some((first, last)) = header
         .trim()
         .strip_prefix("bytes=")
         .filter(|ranges| !ranges.contains(','))
         .and_then(|range| range.trim().split_once('-'))
     else {
-        return Asked::Whole;
+        return RequestedRange::Whole;
     };
     match (number(first), number(last)) {
-        (None, None) => Asked::Whole,
-        (None, Some(_)) if !first.is_empty() => Asked::Whole,
+        (None, None) => RequestedRange::Whole,
+        (None, Some(_)) if !first.is_empty() => RequestedRange::Whole,
         (None, Some(suffix)) => within(size.saturating_sub(suffix)..size),
-        (Some(_), None) if !last.is_empty() => Asked::Whole,
+        (Some(_), None) if !last.is_empty() => RequestedRange::Whole,
         (Some(first), None) => within(first..size),
-        (Some(first), Some(last)) if first > last => Asked::Whole,
+        (Some(first), Some(last)) if first > last => RequestedRange::Whole,
         (Some(first), Some(last)) => within(first..size.min(last.saturating_add(1))),
     }
 }
@@ -42,8 +42,8 @@ pub(crate) fn parse_exact(header: &str) -> Option<Range<u64>> {
     (first <= last).then(|| first..last.saturating_add(1))
 }
 
-fn within(range: Range<u64>) -> Asked {
-    if range.is_empty() { Asked::Unsatisfiable } else { Asked::Part(range) }
+fn within(range: Range<u64>) -> RequestedRange {
+    if range.is_empty() { RequestedRange::Unsatisfiable } else { RequestedRange::Part(range) }
 }
 
 fn number(text: &str) -> Option<u64> {
@@ -56,30 +56,30 @@ fn number(text: &str) -> Option<u64> {
 mod tests {
     use proptest::prelude::{prop_assert, proptest};
 
-    use super::{Asked, parse, parse_exact};
+    use super::{RequestedRange, parse, parse_exact};
 
     #[test]
-    fn ranges_as_s3_reads_them() {
+    fn ranges_are_parsed_as_in_s3() {
         for (header, expected) in [
-            ("bytes=0-0", Asked::Part(0..1)),
-            ("bytes=4-7", Asked::Part(4..8)),
-            ("bytes=4-", Asked::Part(4..10)),
-            ("bytes=4-99999999999999999999999", Asked::Part(4..10)),
-            ("bytes=-3", Asked::Part(7..10)),
-            ("bytes=-99", Asked::Part(0..10)),
-            ("bytes=-0", Asked::Unsatisfiable),
-            ("bytes=10-", Asked::Unsatisfiable),
-            ("bytes=40-50", Asked::Unsatisfiable),
-            ("bytes=5-4", Asked::Whole),
-            ("bytes=0-1,3-4", Asked::Whole),
-            ("bytes=-", Asked::Whole),
-            ("bytes=a-b", Asked::Whole),
-            ("items=0-1", Asked::Whole),
+            ("bytes=0-0", RequestedRange::Part(0..1)),
+            ("bytes=4-7", RequestedRange::Part(4..8)),
+            ("bytes=4-", RequestedRange::Part(4..10)),
+            ("bytes=4-99999999999999999999999", RequestedRange::Part(4..10)),
+            ("bytes=-3", RequestedRange::Part(7..10)),
+            ("bytes=-99", RequestedRange::Part(0..10)),
+            ("bytes=-0", RequestedRange::Unsatisfiable),
+            ("bytes=10-", RequestedRange::Unsatisfiable),
+            ("bytes=40-50", RequestedRange::Unsatisfiable),
+            ("bytes=5-4", RequestedRange::Whole),
+            ("bytes=0-1,3-4", RequestedRange::Whole),
+            ("bytes=-", RequestedRange::Whole),
+            ("bytes=a-b", RequestedRange::Whole),
+            ("items=0-1", RequestedRange::Whole),
         ] {
             assert_eq!(parse(header, 10), expected, "{header}");
         }
-        assert_eq!(parse("bytes=0-", 0), Asked::Unsatisfiable);
-        assert_eq!(parse("bytes=-1", 0), Asked::Unsatisfiable);
+        assert_eq!(parse("bytes=0-", 0), RequestedRange::Unsatisfiable);
+        assert_eq!(parse("bytes=-1", 0), RequestedRange::Unsatisfiable);
         assert_eq!(parse_exact("bytes=0-9"), Some(0..10));
         assert_eq!(parse_exact("bytes=5-"), None);
         assert_eq!(parse_exact("bytes=5-4"), None);
@@ -87,9 +87,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_served_lies_within_the_object(header: String, size: u64) {
+        fn a_parsed_range_is_within_the_object(header: String, size: u64) {
             for header in [header.clone(), format!("bytes={header}")] {
-                if let Asked::Part(range) = parse(&header, size) {
+                if let RequestedRange::Part(range) = parse(&header, size) {
                     prop_assert!(range.start < range.end && range.end <= size);
                 }
             }

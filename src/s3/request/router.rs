@@ -133,7 +133,7 @@ pub(crate) const BUCKET_SETTINGS: [&str; 11] = [
     "website",
 ];
 /// The settings in [`BUCKET_SETTINGS`] that also accept a DELETE, which has no effect.
-pub(crate) const DELETABLE: [&str; 2] = ["replication", "website"];
+pub(crate) const DELETABLE_SETTINGS: [&str; 2] = ["replication", "website"];
 
 /// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
 ///
@@ -146,8 +146,8 @@ fn sub_resource(request: &Request) -> Result<Option<&str>, ()> {
     for (name, value) in &request.query.pairs {
         let listed = SUB_RESOURCES.contains(&name.as_str());
         let has_value = value.as_ref().is_some_and(|value| !value.is_empty());
-        let of_header = || name.to_ascii_lowercase().starts_with("x-amz-");
-        let harmless = || of_header() || HARMLESS.contains(&name.as_str());
+        let is_header = || name.to_ascii_lowercase().starts_with("x-amz-");
+        let harmless = || is_header() || MAY_BE_EMPTY.contains(&name.as_str());
         if !listed && (has_value || reads_object || harmless()) {
             continue;
         }
@@ -159,7 +159,7 @@ fn sub_resource(request: &Request) -> Result<Option<&str>, ()> {
 }
 
 /// Parameters that clients may send with an empty value and that are not sub-resources.
-const HARMLESS: [&str; 17] = [
+const MAY_BE_EMPTY: [&str; 17] = [
     "bucket-region",
     "continuation-token",
     "delimiter",
@@ -201,7 +201,7 @@ fn bucket_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("HEAD", None) => Route::HeadBucket,
         ("PUT", None) => Route::CreateBucket,
         ("DELETE", None) => Route::DeleteBucket,
-        ("DELETE", Some(sub)) if DELETABLE.contains(&sub) => Route::DeleteBucketSetting,
+        ("DELETE", Some(sub)) if DELETABLE_SETTINGS.contains(&sub) => Route::DeleteBucketSetting,
         ("POST", Some("delete")) => Route::DeleteObjects,
         (_, Some(sub)) => setting_route(method, sub),
         ("POST", None) => Route::Unsupported,
@@ -246,7 +246,7 @@ fn setting_route(method: &str, sub: &str) -> Route {
 }
 
 fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
-    let copies = request.headers.contains_key("x-amz-copy-source");
+    let is_copy = request.headers.contains_key("x-amz-copy-source");
     match (method, sub) {
         ("GET", None) => Route::GetObject,
         // This is GetPart, which reads the data of a part and is not supported.
@@ -259,9 +259,9 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("GET", Some("legal-hold")) => Route::GetObjectLegalHold,
         ("HEAD", None) => Route::HeadObject,
         ("PUT", None) if request.query.has("partNumber") => Route::Unsupported,
-        ("PUT", None) if copies => Route::CopyObject,
+        ("PUT", None) if is_copy => Route::CopyObject,
         ("PUT", None) => Route::PutObject,
-        ("PUT", Some("uploadId")) if copies => Route::UploadPartCopy,
+        ("PUT", Some("uploadId")) if is_copy => Route::UploadPartCopy,
         ("PUT", Some("uploadId")) => Route::UploadPart,
         ("PUT", Some("acl")) => Route::PutObjectAcl,
         ("PUT", Some("tagging")) => Route::PutObjectTagging,
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn each_request_finds_its_operation() {
+    fn each_request_is_routed_to_its_operation() {
         for (method, uri, expected) in [
             ("GET", "/", Route::ListBuckets),
             ("GET", "/?x-id=ListBuckets", Route::ListBuckets),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_chooses_an_operation_is_signed_in_urls_of_version_2() {
+    fn version_2_urls_sign_every_sub_resource() {
         for name in SUB_RESOURCES {
             assert!(SIGNED_PARAMETERS.contains(&name), "{name}");
         }

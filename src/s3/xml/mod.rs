@@ -1,9 +1,9 @@
 //! A minimal XML reader and writer for S3 documents.
 
 mod reader;
-mod shape;
+mod schema;
 mod writer;
 
 pub(crate) use reader::{Element, parse};
-pub(crate) use shape::Shape;
+pub(crate) use schema::Schema;
 pub(crate) use writer::{DECLARATION, Xml};

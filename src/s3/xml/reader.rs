@@ -1,6 +1,6 @@
 //! Parser that reads a request document into a small tree and strips namespace prefixes.
 //!
-//! An element that is not in the document's [`Shape`] is rejected by name instead of being ignored.
+//! An element that is not in the document's [`Schema`] is rejected by name instead of being ignored.
 //! For example, ignoring a misspelled `VersionId` would delete the wrong version. Attributes,
 //! comments and whitespace between elements have no meaning in S3 documents and are ignored.
 
@@ -9,7 +9,7 @@ use quick_xml::events::{BytesRef, Event};
 
 use crate::s3::error::{Code, S3Error};
 
-use super::Shape;
+use super::Schema;
 
 /// Maximum number of elements in a document. It fits 10,000 parts with several fields each.
 const ELEMENTS_MAX: usize = 120_000;
@@ -42,11 +42,11 @@ impl Element {
 /// # Errors
 /// Returns `MalformedXML` if the document is not well-formed, has a document type declaration, or
 /// violates the schema. Returns `NotImplemented` for an S3 element that Quorate does not support.
-pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3Error> {
+pub(crate) fn parse(document: &[u8], root: &'static Schema) -> Result<Element, S3Error> {
     let malformed = || S3Error::new(Code::MalformedXml);
     let mut reader = Reader::from_reader(document);
     reader.config_mut().expand_empty_elements = true;
-    let mut stack: Vec<(&Shape, Element)> = Vec::new();
+    let mut stack: Vec<(&Schema, Element)> = Vec::new();
     let mut found = None;
     let mut elements = 0usize;
     loop {
@@ -54,7 +54,7 @@ pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3
             Event::Start(start) => {
                 elements += 1;
                 let name = start.local_name().into_inner();
-                let shape = match stack.last() {
+                let schema = match stack.last() {
                     Some((parent, element)) => {
                         parent.element(name, element.children.iter().map(|child| child.name))?
                     }
@@ -64,7 +64,7 @@ pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3
                 if elements > ELEMENTS_MAX {
                     return Err(malformed());
                 }
-                stack.push((shape, Element { name: shape.name, ..Element::default() }));
+                stack.push((schema, Element { name: schema.name, ..Element::default() }));
             }
             Event::End(_) => {
                 let (_, done) = stack.pop().ok_or_else(malformed)?;
@@ -97,10 +97,10 @@ pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3
     found.filter(|_| !unfinished).ok_or_else(malformed)
 }
 
-fn push_text(stack: &mut [(&Shape, Element)], text: &str) -> Result<(), S3Error> {
+fn push_text(stack: &mut [(&Schema, Element)], text: &str) -> Result<(), S3Error> {
     match stack.last_mut() {
-        Some((shape, element)) if shape.has_text() => element.text.push_str(text),
-        Some((shape, _)) => shape.check_text(text)?,
+        Some((schema, element)) if schema.has_text() => element.text.push_str(text),
+        Some((schema, _)) => schema.check_text(text)?,
         None if text.chars().all(|c| c.is_whitespace() || c == '\u{feff}') => {}
         None => return Err(S3Error::new(Code::MalformedXml)),
     }
@@ -127,19 +127,19 @@ mod tests {
 
     use super::parse;
     use crate::s3::error::Code;
-    use crate::s3::xml::Shape;
+    use crate::s3::xml::Schema;
 
-    const DELETE: Shape = Shape::of(
+    const DELETE: Schema = Schema::of(
         "Delete",
         &[
-            Shape::of("Object", &[Shape::text("Key"), Shape::unserved("Later")]).list(),
-            Shape::text("Quiet"),
-            Shape::text("Key"),
+            Schema::of("Object", &[Schema::text("Key"), Schema::unsupported("Later")]).repeated(),
+            Schema::text("Quiet"),
+            Schema::text("Key"),
         ],
     );
 
     #[test]
-    fn namespaces_entities_and_white_space_are_read_as_clients_mean_them() {
+    fn namespaces_entities_and_whitespace_are_handled() {
         let text = "<?xml version='1.0'?>\n<d:Delete xmlns:d='x' xsi:type='y'>\n <!-- c --><Object><Key> \
                     a&amp;b&#x41;<![CDATA[<c>]]></Key></Object><Object/><Quiet/>\n</d:Delete>\n";
 
@@ -150,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_lines_in_xml_1_1_alone_is_a_part_of_keys() {
+    fn xml_1_1_line_breaks_are_preserved_in_keys() {
         let root = parse("<Delete><Key>a\u{2028}b\u{85}c</Key></Delete>".as_bytes(), &DELETE);
 
         assert_eq!(root.unwrap().child("Key"), Some("a\u{2028}b\u{85}c"));
     }
 
     #[test]
-    fn two_roots_stray_text_document_types_and_other_documents_are_refused() {
+    fn malformed_documents_and_doctypes_are_rejected() {
         for text in [
             "<Delete/><Delete/>",
             "<Delete/>x",
@@ -172,9 +172,9 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_would_read_is_refused_by_name() {
+    fn unexpected_content_is_rejected_by_name() {
         let long = format!("<{}/>", "x".repeat(1000));
-        for (inner, code, named) in [
+        for (inner, code, expected) in [
             ("<VersionID>1</VersionID>", Code::MalformedXml, "unknown element VersionID in Object"),
             ("<key>1</key>", Code::MalformedXml, "unknown element key in Object"),
             ("<Key><Key/></Key>", Code::MalformedXml, "unknown element Key in Key"),
@@ -185,20 +185,20 @@ mod tests {
             (long.as_str(), Code::MalformedXml, "unknown element xxx"),
         ] {
             let text = format!("<Delete><Object>{inner}</Object></Delete>");
-            let refused = parse(text.as_bytes(), &DELETE).unwrap_err();
-            assert_eq!(refused.code, code, "{text}");
-            assert!(refused.message.contains(named) && refused.message.len() < 300, "{refused}");
+            let error = parse(text.as_bytes(), &DELETE).unwrap_err();
+            assert_eq!(error.code, code, "{text}");
+            assert!(error.message.contains(expected) && error.message.len() < 300, "{error}");
         }
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_reader_panic(bytes: Vec<u8>) {
+        fn the_reader_never_panics(bytes: Vec<u8>) {
             drop(parse(&bytes, &DELETE));
         }
 
         #[test]
-        fn what_the_writer_writes_the_reader_reads(key in any::<String>()) {
+        fn written_text_round_trips(key in any::<String>()) {
             let mut xml = crate::s3::xml::Xml::document("Delete");
             xml.text("Key", &key);
 

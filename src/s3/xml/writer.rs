@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_character_that_needs_an_escape_gets_one_when_it_stands_alone() {
+    fn the_fast_path_misses_no_character_that_needs_an_escape() {
         for character in '\0'..='\u{10000}' {
             let (text, mut written) = (character.to_string(), String::new());
             escape(&mut written, &text);

@@ -20,10 +20,10 @@ use crate::types::NodeId;
 use super::codes::HealthCode;
 
 /// The recovery procedure that needs no majority and works for any number of lost nodes.
-const REBUILD: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
+const REBUILD_ADVICE: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
      node rebuild NAME' or once with --rebuild";
 
-const WATCH_PLAN: &str =
+const WATCH_PLAN_ADVICE: &str =
     "wait for the running plan, which restores the replicas: quorate transfers --watch";
 
 /// Commands that need a majority of the metadata voters.
@@ -31,13 +31,13 @@ const MEMBERSHIP_COMMANDS: [&str; 4] =
     ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
 
 /// The node failures that determine which remedies can work.
-pub(in crate::node) struct Situation<'a> {
+pub(in crate::node) struct FailureState<'a> {
     /// Members that are down and are expected to return.
     down: Vec<&'a NodeStatus>,
     /// Members that are being rebuilt.
     rebuilding: Vec<&'a NodeStatus>,
     /// Members that are down and that the running plan has declared lost.
-    given_up: Vec<&'a NodeStatus>,
+    declared_lost: Vec<&'a NodeStatus>,
     /// Metadata voters that cannot vote. Empty if the remaining voters form a majority.
     missing_voters: Vec<&'a NodeStatus>,
 }
@@ -46,14 +46,14 @@ fn names(nodes: &[&NodeStatus]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-impl<'a> Situation<'a> {
+impl<'a> FailureState<'a> {
     pub(in crate::node) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
         let voters = layout.map(|layout| layout.deciders().nodes).unwrap_or_default();
         let lost = layout.map(|layout| layout.course().lost.clone()).unwrap_or_default();
-        Self::among(nodes, &voters, &lost)
+        Self::from_voters(nodes, &voters, &lost)
     }
 
-    fn among(nodes: &'a [NodeStatus], voters: &[NodeId], lost: &BTreeSet<NodeId>) -> Self {
+    fn from_voters(nodes: &'a [NodeStatus], voters: &[NodeId], lost: &BTreeSet<NodeId>) -> Self {
         let is_down = |node: &&NodeStatus| node.liveness == Liveness::Down;
         let cannot_vote =
             |node: &&NodeStatus| is_down(node) || !node.votes || node.disk == DiskState::Stopped;
@@ -65,18 +65,18 @@ impl<'a> Situation<'a> {
         if voters.len().saturating_sub(missing_voters.len()) >= majority(voters.len()) {
             missing_voters.clear();
         }
-        let is_given_up =
+        let is_declared_lost =
             |node: &&NodeStatus| missing_voters.is_empty() && lost.contains(&node.node_id);
-        let (given_up, down) = nodes.iter().filter(is_down).partition(is_given_up);
+        let (declared_lost, down) = nodes.iter().filter(is_down).partition(is_declared_lost);
         let rebuilding = nodes.iter().filter(|node| !is_down(node) && node.rebuilding.is_some());
-        Self { down, rebuilding: rebuilding.collect(), given_up, missing_voters }
+        Self { down, rebuilding: rebuilding.collect(), declared_lost, missing_voters }
     }
 
     /// Returns the step that brings back the members that are down, or `None` if there are none.
     fn start_members(&self) -> Option<String> {
         let names = names(&self.down);
         (!self.down.is_empty())
-            .then(|| format!("start {names}; if a node's data is lost, {REBUILD}"))
+            .then(|| format!("start {names}; if a node's data is lost, {REBUILD_ADVICE}"))
     }
 
     /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
@@ -122,18 +122,18 @@ impl<'a> Situation<'a> {
     /// Returns the recovery procedure for a member whose data is lost.
     fn recovery_of(&self, node: &NodeStatus, loses_data: &dyn Fn(NodeId) -> bool) -> String {
         let is_only_failure =
-            self.down.len() == 1 && self.given_up.is_empty() && self.rebuilding.is_empty();
+            self.down.len() == 1 && self.declared_lost.is_empty() && self.rebuilding.is_empty();
         if !is_only_failure || !self.missing_voters.is_empty() {
-            return REBUILD.to_owned();
+            return REBUILD_ADVICE.to_owned();
         }
         let command = match node.member {
             MemberState::Leaving => format!("quorate node remove {}", node.name),
             _ => format!("quorate node replace {} NEW", node.name),
         };
         match loses_data(node.node_id) {
-            false => format!("{REBUILD}; or run: {command}"),
+            false => format!("{REBUILD_ADVICE}; or run: {command}"),
             true => format!(
-                "{REBUILD}; or run: {command} (the node may hold the only replica of some data, \
+                "{REBUILD_ADVICE}; or run: {command} (the node may hold the only replica of some data, \
                  so the command lists the affected buckets and requires --force)"
             ),
         }
@@ -147,14 +147,14 @@ impl<'a> Situation<'a> {
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
         let is_stalled = is_reported(HealthCode::PlanStalled);
         let watch_plan = || {
-            let name = &self.given_up.first()?.name;
+            let name = &self.declared_lost.first()?.name;
             Some(match is_stalled {
                 true => format!(
                     "'quorate transfers' shows what the plan is waiting for; if it is waiting \
                      for {name}, start that node, or start a new node and run: quorate node \
                      replace {name} NEW"
                 ),
-                false => WATCH_PLAN.to_owned(),
+                false => WATCH_PLAN_ADVICE.to_owned(),
             })
         };
         let blocker = || self.start_members().or_else(resume);
@@ -200,7 +200,7 @@ pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{HealthCode, Situation};
+    use super::{FailureState, HealthCode};
     use crate::admin::NodeStatus;
     use crate::types::NodeId;
 
@@ -228,7 +228,7 @@ mod tests {
     fn advice(nodes: &[NodeStatus], lost: &[u8], code: HealthCode, next: &str) -> Vec<String> {
         let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
         let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();
-        let situation = Situation::among(nodes, &voters, &lost);
+        let situation = FailureState::from_voters(nodes, &voters, &lost);
         let mut findings = vec![code.finding("", next)];
         findings.extend(situation.findings(&|_| false));
         situation.adapt(&mut findings);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_is_advised_only_if_it_can_be_decided_and_can_finish() {
+    fn replacement_is_advised_only_if_it_can_be_decided_and_can_finish() {
         let advises_replacement = |nodes: &[NodeStatus]| {
             advice(nodes, &[], HealthCode::UnderReplicated, "").concat().contains("node replace")
         };
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_given_up_is_asked_for_only_if_the_majority_needs_it() {
+    fn lost_node_is_requested_only_if_the_majority_needs_it() {
         let waiting = advice(&nodes(3, &[3]), &[3], HealthCode::UnderReplicated, "");
         let stuck = advice(&nodes(3, &[2, 3]), &[3], HealthCode::UnderReplicated, "");
 

@@ -3,46 +3,51 @@
 use crate::admin::{DiskState, Finding, NodeStatus};
 use crate::membership::{Liveness, PeerState};
 use crate::node::admin::status::name_of;
-use crate::node::disk::FULL_DIRECTORY;
-use crate::node::disks::{EXCEEDS, REACHED, ROOM, WORST_DISK};
+use crate::node::disk_watcher::FULL_DIRECTORY;
+use crate::node::disks::{CAPACITY_STATE, EXCEEDS, REACHED, WORST_DISK};
 use crate::store::{DiskCondition, DiskDetails};
 
 use super::codes::HealthCode;
 
 /// Maximum length in bytes of a directory path in a gossip value.
-const FOLDER_BYTES_MAX: usize = 200;
+const PATH_BYTES_MAX: usize = 200;
 
 /// A disk problem: its health code, its description and the operator's next step.
-pub(in crate::node) struct Trouble {
+pub(in crate::node) struct DiskProblem {
     code: HealthCode,
-    what: &'static str,
+    description: &'static str,
     pub(in crate::node) next: String,
 }
 
 /// Describes the problem of a disk in `condition`, or returns `None` if the disk needs no
 /// attention.
-pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option<Trouble> {
-    let or_lost = format!(
-        "mount an empty disk at that path and run 'quorate disk replace {folder}', or stop using \
-         the disk with 'quorate disk retire {folder}'"
+pub(in crate::node) fn disk_problem(
+    condition: DiskCondition,
+    directory: &str,
+) -> Option<DiskProblem> {
+    let replace_or_retire = format!(
+        "mount an empty disk at that path and run 'quorate disk replace {directory}', or stop using \
+         the disk with 'quorate disk retire {directory}'"
     );
-    let (code, what, next) = match condition {
+    let (code, description, next) = match condition {
         DiskCondition::Failed => (
             HealthCode::DiskFailed,
             "has failed; its data is being restored onto the other disks",
-            or_lost,
+            replace_or_retire,
         ),
         DiskCondition::Missing => (
             HealthCode::DiskMissing,
             "was not found; its data is being restored onto the other disks",
-            format!("mount the disk and restart the node; if the disk is lost, {or_lost}"),
+            format!(
+                "mount the disk and restart the node; if the disk is lost, {replace_or_retire}"
+            ),
         ),
         DiskCondition::Unused => (
             HealthCode::DiskUnused,
             "is listed in node.disks but is not in use",
             format!(
                 "'quorate disk list' shows the reason; mount the correct, empty disk at that \
-                 path, then run: quorate disk replace {folder}"
+                 path, then run: quorate disk replace {directory}"
             ),
         ),
         DiskCondition::Retiring => (
@@ -57,15 +62,18 @@ pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option
             return None;
         }
     };
-    Some(Trouble { code, what, next })
+    Some(DiskProblem { code, description, next })
 }
 
 /// Returns the [`WORST_DISK`] gossip value for `disks`, which is empty if no disk has a problem.
-pub(in crate::node) fn worst(disks: &[DiskDetails]) -> String {
-    let troubled = || disks.iter().filter(|disk| trouble(disk.condition, "").is_some());
-    let Some(worst) = troubled().max_by_key(|disk| disk.condition) else { return String::new() };
-    let folder = if worst.folder.len() > FOLDER_BYTES_MAX { "FOLDER" } else { &worst.folder };
-    format!("{} {} {folder}", worst.condition.name(), troubled().count())
+pub(in crate::node) fn worst_disk_fact(disks: &[DiskDetails]) -> String {
+    let with_problems = || disks.iter().filter(|disk| disk_problem(disk.condition, "").is_some());
+    let Some(most_severe) = with_problems().max_by_key(|disk| disk.condition) else {
+        return String::new();
+    };
+    let directory =
+        if most_severe.folder.len() > PATH_BYTES_MAX { "FOLDER" } else { &most_severe.folder };
+    format!("{} {} {directory}", most_severe.condition.name(), with_problems().count())
 }
 
 /// Returns the findings about the data disks and capacities of the nodes that are up.
@@ -77,20 +85,21 @@ pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
 /// Returns whether `peer` rejects new data because it has reached its capacity, regardless of its
 /// free disk space.
 pub(super) fn is_at_capacity(peer: &PeerState) -> bool {
-    peer.facts.get(ROOM).is_some_and(|room| room == REACHED)
+    peer.facts.get(CAPACITY_STATE).is_some_and(|state| state == REACHED)
 }
 
 fn disk_finding(peer: &PeerState) -> Option<Finding> {
-    let mut told = peer.facts.get(WORST_DISK)?.splitn(3, ' ');
-    let (condition, count, folder) = (told.next()?, told.next()?, told.next()?);
+    let mut fields = peer.facts.get(WORST_DISK)?.splitn(3, ' ');
+    let (condition, count, directory) = (fields.next()?, fields.next()?, fields.next()?);
     let condition = DiskCondition::ALL.into_iter().find(|known| known.name() == condition)?;
-    let (Trouble { code, what, next }, name) = (trouble(condition, folder)?, name_of(peer));
+    let (DiskProblem { code, description, next }, name) =
+        (disk_problem(condition, directory)?, name_of(peer));
     let more = match count {
         "1" => String::new(),
         count => format!(" ({count} of its disks need attention)"),
     };
     Some(code.finding(
-        format!("disk {folder} of node {name} {what}{more}"),
+        format!("disk {directory} of node {name} {description}{more}"),
         format!("on node {name}: {next}"),
     ))
 }
@@ -98,7 +107,7 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
 fn capacity_finding(peer: &PeerState) -> Option<Finding> {
     let name = name_of(peer);
     let set = format!("quorate layout stage set {name} --capacity SIZE && quorate layout commit");
-    let (code, summary, next) = match peer.facts.get(ROOM)?.as_str() {
+    let (code, summary, next) = match peer.facts.get(CAPACITY_STATE)?.as_str() {
         REACHED => (
             HealthCode::CapacityReached,
             format!("node {name} has reached its capacity and rejects new data"),
@@ -118,7 +127,7 @@ fn capacity_finding(peer: &PeerState) -> Option<Finding> {
 }
 
 /// Returns a finding if `node` is up and its storage as a whole is nearly full, full or stopped.
-pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
+pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
     let name = &node.name;
     let peer = peers.iter().find(|peer| peer.node == node.node_id);
     let directory =
@@ -157,19 +166,20 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{WORST_DISK, findings, worst};
+    use super::{WORST_DISK, findings, worst_disk_fact};
     use crate::membership::{Liveness, PeerState};
     use crate::store::{DiskCondition, DiskDetails};
     use crate::types::NodeId;
 
-    fn disk(folder: &str, condition: DiskCondition) -> DiskDetails {
-        let folder = folder.to_owned();
+    fn disk(directory: &str, condition: DiskCondition) -> DiskDetails {
+        let directory = directory.to_owned();
         let (id, reason, space, figures, extents_left) = (None, None, None, None, None);
-        DiskDetails { folder, id, condition, reason, space, figures, extents_left }
+        DiskDetails { folder: directory, id, condition, reason, space, figures, extents_left }
     }
 
     fn peer(liveness: Liveness, disks: &[DiskDetails]) -> PeerState {
-        let facts = [("name".to_owned(), "n2".to_owned()), (WORST_DISK.to_owned(), worst(disks))];
+        let facts =
+            [("name".to_owned(), "n2".to_owned()), (WORST_DISK.to_owned(), worst_disk_fact(disks))];
         PeerState {
             node: NodeId::from_bytes([1; 16]),
             boot: 1,
@@ -180,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_name_the_worst_disk_of_a_node_and_what_to_type() {
+    fn finding_names_the_worst_disk_and_the_remedy() {
         let disks = [
             disk("/mnt/a", DiskCondition::Retiring),
             disk("/mnt/disk b", DiskCondition::Failed),

@@ -5,11 +5,11 @@
 //! the next steps to the state of the cluster.
 
 pub(super) mod advice;
+pub(in crate::node) mod availability;
 pub(in crate::node) mod codes;
 pub(in crate::node) mod disks;
-pub(super) mod findings;
+pub(super) mod node_checks;
 mod objects;
-pub(in crate::node) mod reach;
 pub(super) mod repair;
 mod secrets;
 

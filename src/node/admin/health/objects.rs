@@ -13,14 +13,14 @@ use crate::replication::{Inventory, Level};
 use crate::types::counted;
 
 use super::codes::HealthCode;
-use super::findings::some_of;
+use super::node_checks::abbreviated_list;
 
 impl Node {
     /// Returns the cluster status that `quorate status` shows.
     pub async fn status(&self, default_level: Level) -> ClusterStatus {
-        let (proof, ()) = join(self.proof(), self.survey_replicas()).await;
-        let (proof, objects) = proof.unzip();
-        let mut status = self.cluster_status(default_level, proof.as_ref());
+        let (repair_health, ()) = join(self.repair_health(), self.survey_replicas()).await;
+        let (repair_health, objects) = repair_health.unzip();
+        let mut status = self.cluster_status(default_level, repair_health.as_ref());
         if let Some(objects) = objects {
             self.add_object_health(&mut status, &objects);
         }
@@ -57,12 +57,14 @@ impl Node {
         let states = [(counts.lost, "lost"), (counts.unreadable, "unreadable")];
         for (count, state) in states.into_iter().chain([(counts.degraded, "degraded")]) {
             if count > 0 {
-                health.summary.push_str(&format!(" · {} {state}", objects_text(count, counts)));
+                health
+                    .summary
+                    .push_str(&format!(" · {} {state}", format_object_count(count, counts)));
             }
         }
         // Lost data comes first among the critical findings, because starting nodes does not
         // restore it.
-        health.findings.splice(0..0, data_lost(&self.loss_report(objects)));
+        health.findings.splice(0..0, data_lost_finding(&self.loss_report(objects)));
         health.findings.extend(self.object_findings(&objects.tally, counts));
         health.findings.sort_by_key(urgency);
         if let Some(worst) = health.findings.first() {
@@ -76,11 +78,12 @@ impl Node {
             let shards = tally.shards.iter().filter(|(_, shard)| has(shard));
             let buckets = shards.filter_map(|(shard, _)| self.directory.bucket_by_id(shard.bucket));
             let names: BTreeSet<String> = buckets.map(|bucket| bucket.name.to_string()).collect();
-            some_of(&names.into_iter().collect::<Vec<_>>())
+            abbreviated_list(&names.into_iter().collect::<Vec<_>>())
         };
         let mut findings = Vec::new();
         if counts.lost > 0 {
-            let (objects, names) = (objects_text(counts.lost, counts), buckets(|it| it.lost > 0));
+            let (objects, names) =
+                (format_object_count(counts.lost, counts), buckets(|it| it.lost > 0));
             let summary =
                 format!("too few replicas or fragments remain to read {objects} in {names}");
             let next =
@@ -90,8 +93,9 @@ impl Node {
         let offline = tally.shards.values().filter(|shard| shard.is_offline).count() as u64;
         if counts.unreadable > 0 || offline > 0 {
             let mut affected = Vec::new();
-            affected
-                .extend((counts.unreadable > 0).then(|| objects_text(counts.unreadable, counts)));
+            affected.extend(
+                (counts.unreadable > 0).then(|| format_object_count(counts.unreadable, counts)),
+            );
             let shards = || format!("all keys of {}", counted(offline, "index shard"));
             affected.extend((offline > 0).then(shards));
             let names = buckets(|it| it.unreadable > 0 || it.is_offline);
@@ -104,7 +108,7 @@ impl Node {
             findings.push(HealthCode::ObjectsUnreadable.finding(summary, next));
         }
         if counts.degraded > 0 {
-            let objects = objects_text(counts.degraded, counts);
+            let objects = format_object_count(counts.degraded, counts);
             let summary = format!("{objects} can be read, but with reduced redundancy");
             let next = "bring back any node or disk that is down, and let repair finish; 'quorate \
                  object list --degraded' lists the objects";
@@ -158,12 +162,12 @@ fn counts_of(tally: &Tally) -> ObjectCounts {
 }
 
 /// Formats a number of objects, marked as a lower bound if the scan is incomplete.
-fn objects_text(count: u64, counts: ObjectCounts) -> String {
+fn format_object_count(count: u64, counts: ObjectCounts) -> String {
     format!("{}{}", if counts.complete { "" } else { "at least " }, counted(count, "object"))
 }
 
 /// Returns a finding for the losses that the operator has not acknowledged.
-fn data_lost(report: &LossReport) -> Option<Finding> {
+fn data_lost_finding(report: &LossReport) -> Option<Finding> {
     let pending: Vec<&BucketLoss> = report.buckets.iter().filter(|it| !it.acknowledged).collect();
     if pending.is_empty() {
         return None;
@@ -176,7 +180,7 @@ fn data_lost(report: &LossReport) -> Option<Finding> {
         causes.push(format!(
             "{} ({}) lost all replicas, so the keys that were stored there return 404",
             counted(partitions.len() as u64, "partition"),
-            some_of(&partitions)
+            abbreviated_list(&partitions)
         ));
     }
     if objects > 0 {
@@ -184,7 +188,7 @@ fn data_lost(report: &LossReport) -> Option<Finding> {
     }
     let names: Vec<String> = pending.iter().map(|loss| loss.bucket.clone()).collect();
     Some(HealthCode::DataLost.finding(
-        format!("{}; affected buckets: {}", causes.join(", and "), some_of(&names)),
+        format!("{}; affected buckets: {}", causes.join(", and "), abbreviated_list(&names)),
         "run 'quorate loss list', restore those buckets from a backup, then run 'quorate loss \
          acknowledge'",
     ))

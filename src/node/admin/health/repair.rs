@@ -9,12 +9,12 @@ use crate::types::counted;
 use super::codes::HealthCode;
 
 /// The cluster-wide state of anti-entropy, as the health report needs it.
-pub(in crate::node) struct Proof {
+pub(in crate::node) struct RepairHealth {
     pub(in crate::node) redundancy: Redundancy,
-    paused: usize,
+    paused_nodes: usize,
 }
 
-impl Proof {
+impl RepairHealth {
     /// Returns the repair section of the one-line health summary.
     pub(in crate::node) fn summary(&self) -> String {
         let Redundancy { proven, partitions, oldest_proof_seconds, .. } = &self.redundancy;
@@ -41,8 +41,9 @@ impl Proof {
                 format!("some replicas are missing object data (rows affected: {rows_missing})");
             findings.push(HealthCode::BytesMissing.finding(summary, "quorate repair status"));
         }
-        if self.paused > 0 {
-            let summary = format!("repair is paused on {}", counted(self.paused as u64, "node"));
+        if self.paused_nodes > 0 {
+            let summary =
+                format!("repair is paused on {}", counted(self.paused_nodes as u64, "node"));
             findings.push(HealthCode::RepairPaused.finding(summary, "quorate repair resume"));
         }
         findings
@@ -52,10 +53,10 @@ impl Proof {
 impl Node {
     /// Gathers the state of anti-entropy and the object counts from all nodes. Returns `None`
     /// before the first layout.
-    pub(in crate::node) async fn proof(&self) -> Option<(Proof, ClusterObjects)> {
+    pub(in crate::node) async fn repair_health(&self) -> Option<(RepairHealth, ClusterObjects)> {
         let mut inventory = self.repair.inventory(OperatorCommand::Tell).await.ok()?;
         let objects = self.check_objects(&mut inventory).await;
-        let paused = inventory.nodes.values().filter(|node| node.paused).count();
-        Some((Proof { redundancy: self.redundancy(&inventory), paused }, objects))
+        let paused_nodes = inventory.nodes.values().filter(|node| node.paused).count();
+        Some((RepairHealth { redundancy: self.redundancy(&inventory), paused_nodes }, objects))
     }
 }

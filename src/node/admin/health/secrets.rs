@@ -12,7 +12,7 @@ use crate::registry::is_named_key;
 use crate::types::counted;
 
 use super::codes::HealthCode;
-use super::findings::some_of;
+use super::node_checks::abbreviated_list;
 
 impl Node {
     /// Returns the findings about this node's secret and the secrets of its peers.
@@ -53,7 +53,7 @@ impl Node {
             "{cause}: it cannot decrypt {} and {keys} (encrypted under a different \
              cluster.secret): {}",
             counted((sealed.len() - keys) as u64, "credential"),
-            some_of(&sealed),
+            abbreviated_list(&sealed),
             keys = counted(keys as u64, "encryption key")
         );
         let next = "restart the nodes with their original cluster.secret, or set the original as \
@@ -75,9 +75,9 @@ impl Node {
         if peers.is_empty() {
             return None;
         }
-        let (own, peers) = (&self.settings.name, some_of(&peers));
+        let (own, peers) = (&self.settings.name, abbreviated_list(&peers));
         let is_misconfigured = self.has_wrong_secret();
-        let (summary, culprit) = match is_misconfigured {
+        let (summary, misconfigured) = match is_misconfigured {
             true => (
                 format!("node {own} has the wrong cluster.secret, so its peers reject it: {peers}"),
                 format!("node {own}"),
@@ -88,7 +88,7 @@ impl Node {
             ),
         };
         let next = format!(
-            "restart {culprit} with the cluster.secret of the other members; during a rotation, \
+            "restart {misconfigured} with the cluster.secret of the other members; during a rotation, \
              also set the old secret as cluster.previous_secret"
         );
         Some(HealthCode::SecretMismatch.conditional_finding(is_misconfigured, summary, next))

@@ -8,7 +8,7 @@ use serde_json::json;
 
 /// Reason why the console rejected a request.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum ConsoleError {
     #[error("the session has expired, or the node was restarted")]
     NoSession,
     #[error("invalid admin token")]
@@ -16,7 +16,7 @@ pub(super) enum Refusal {
     #[error("invalid access key ID or secret access key")]
     WrongCredential,
     #[error("this action requires the admin token")]
-    NoOperator,
+    OperatorRequired,
     #[error("bucket '{0}' does not exist, or you do not have access to it")]
     NoBucket(String),
     #[error(
@@ -26,17 +26,17 @@ pub(super) enum Refusal {
     #[error("{0}")]
     Invalid(String),
     #[error("console path {0} not found")]
-    NoPath(String),
+    PathNotFound(String),
     #[error("{0}")]
     Unavailable(String),
 }
 
-impl Refusal {
+impl ConsoleError {
     const fn status(&self) -> StatusCode {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => StatusCode::UNAUTHORIZED,
-            Self::NoOperator => StatusCode::FORBIDDEN,
-            Self::NoBucket(_) | Self::NoPath(_) => StatusCode::NOT_FOUND,
+            Self::OperatorRequired => StatusCode::FORBIDDEN,
+            Self::NoBucket(_) | Self::PathNotFound(_) => StatusCode::NOT_FOUND,
             Self::NoCredential(_) => StatusCode::CONFLICT,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -46,18 +46,18 @@ impl Refusal {
     const fn code(&self) -> &'static str {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => "UNAUTHORIZED",
-            Self::NoOperator => "FORBIDDEN",
-            Self::NoBucket(_) | Self::NoPath(_) => "NOT_FOUND",
+            Self::OperatorRequired => "FORBIDDEN",
+            Self::NoBucket(_) | Self::PathNotFound(_) => "NOT_FOUND",
             Self::NoCredential(_) => "CONFLICT",
             Self::Invalid(_) => "INVALID",
             Self::Unavailable(_) => "UNAVAILABLE",
         }
     }
 
-    fn next(&self) -> String {
+    fn remedy(&self) -> String {
         match self {
             Self::NoSession => "sign in again".to_owned(),
-            Self::NoOperator => "sign in with the admin token".to_owned(),
+            Self::OperatorRequired => "sign in with the admin token".to_owned(),
             Self::NoCredential(bucket) => format!("quorate key grant KEYID {bucket} --owner"),
             Self::Unavailable(_) => "quorate status".to_owned(),
             _ => String::new(),
@@ -65,9 +65,10 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ConsoleError {
     fn into_response(self) -> Response {
-        let body = json!({ "code": self.code(), "message": self.to_string(), "next": self.next() });
+        let body =
+            json!({ "code": self.code(), "message": self.to_string(), "next": self.remedy() });
         (self.status(), Json(body)).into_response()
     }
 }

@@ -20,41 +20,45 @@ use crate::s3::xml::{DECLARATION, Xml};
 /// Time after which a 200 response starts even though the operation is still running. It is longer
 /// than the timeout for an unresponsive replica and shorter than client timeouts. AWS documents
 /// that these operations can report an error inside a 200 response, and SDKs check for one.
-const PATIENCE: Duration = Duration::from_secs(15);
+const EARLY_RESPONSE_DELAY: Duration = Duration::from_secs(15);
 
 /// Interval between the spaces that keep the connection alive.
-const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The way in which an operation reports a failure after its 200 response has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LateFailure {
     /// The body contains an error document. This is safe if clients must parse the body to
     /// continue.
-    Told,
+    ErrorDocument,
     /// The response is aborted. Many clients treat any complete 200 as a successful copy and then
     /// delete the source.
-    BrokenOff,
+    Abort,
 }
 
 impl LateFailure {
-    /// Returns the end of a response that has already started, rendered by `tell`. An `Err` result
+    /// Returns the end of a response that has already started, rendered by `render`. An `Err` result
     /// aborts the response.
-    fn end(self, outcome: Outcome, tell: impl FnOnce(Outcome) -> Bytes) -> Result<Bytes, S3Error> {
+    fn end(
+        self,
+        outcome: Outcome,
+        render: impl FnOnce(Outcome) -> Bytes,
+    ) -> Result<Bytes, S3Error> {
         match outcome {
-            Err(error) if self == Self::BrokenOff => {
+            Err(error) if self == Self::Abort => {
                 tracing::info!(
                     code = error.code.text(),
                     "copy failed after its 200 response had started"
                 );
                 Err(error)
             }
-            outcome => Ok(tell(outcome)),
+            outcome => Ok(render(outcome)),
         }
     }
 }
 
 /// The result of a long-running operation.
-pub(crate) struct Done {
+pub(crate) struct OperationOutput {
     /// The response document.
     pub(crate) document: Xml,
     /// The consistency level at which the operation was served.
@@ -63,32 +67,32 @@ pub(crate) struct Done {
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
-impl From<(Xml, ServiceLevel)> for Done {
+impl From<(Xml, ServiceLevel)> for OperationOutput {
     fn from((document, served): (Xml, ServiceLevel)) -> Self {
         Self { document, served, headers: Vec::new() }
     }
 }
 
-type Outcome = Result<Done, S3Error>;
+type Outcome = Result<OperationOutput, S3Error>;
 type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// Runs `work` and returns its response. If `work` takes longer than [`PATIENCE`], the response
-/// starts early with the `announced` headers. Those are needed because Mountpoint exits if a
+/// Runs `work` and returns its response. If `work` takes longer than [`EARLY_RESPONSE_DELAY`], the response
+/// starts early with the `early_headers` headers. Those are needed because Mountpoint exits if a
 /// completion does not report the encryption that it requested.
 ///
 /// # Errors
 /// Returns the error of `work` if it fails before the response has started. `late` determines how
 /// later errors are reported.
-pub(crate) async fn answer<D: Into<Done>>(
+pub(crate) async fn respond<D: Into<OperationOutput>>(
     call: &Call,
     late: LateFailure,
-    announced: Vec<(&'static str, String)>,
+    early_headers: Vec<(&'static str, String)>,
     work: impl Future<Output = Result<D, S3Error>> + Send + 'static,
 ) -> Result<Reply, S3Error> {
     let work: Work = Box::pin(async move { work.await.map(Into::into) });
-    match select(work, call.shared.clock.sleep(PATIENCE)).await {
+    match select(work, call.shared.clock.sleep(EARLY_RESPONSE_DELAY)).await {
         Either::Left((outcome, _)) => {
-            let Done { document, served, headers } = outcome?;
+            let OperationOutput { document, served, headers } = outcome?;
             let mut reply = reply::xml(document);
             reply::served(&mut reply, served);
             for (name, value) in headers {
@@ -97,8 +101,8 @@ pub(crate) async fn answer<D: Into<Done>>(
             Ok(reply)
         }
         Either::Right(((), work)) => {
-            let mut reply = drip(call.clone(), late, work);
-            for (name, value) in announced {
+            let mut reply = keepalive_response(call.clone(), late, work);
+            for (name, value) in early_headers {
                 reply::set(&mut reply, name, &value);
             }
             Ok(reply)
@@ -106,33 +110,33 @@ pub(crate) async fn answer<D: Into<Done>>(
     }
 }
 
-fn drip(call: Call, late: LateFailure, work: Work) -> Reply {
+fn keepalive_response(call: Call, late: LateFailure, work: Work) -> Reply {
     let start = Bytes::from_static(DECLARATION.as_bytes());
-    let pieces = stream::unfold((Some(start), Some(work)), move |(start, work)| {
+    let chunks = stream::unfold((Some(start), Some(work)), move |(start, work)| {
         let call = call.clone();
         async move {
             let work = work?;
             if let Some(start) = start {
                 return Some((Ok::<_, S3Error>(start), (None, Some(work))));
             }
-            match select(work, call.shared.clock.sleep(SIGN_OF_LIFE_EVERY)).await {
+            match select(work, call.shared.clock.sleep(KEEPALIVE_INTERVAL)).await {
                 Either::Right(((), work)) => {
                     Some((Ok(Bytes::from_static(b" ")), (None, Some(work))))
                 }
                 Either::Left((outcome, _)) => {
-                    let end = late.end(outcome, |outcome| tail(&call, outcome));
+                    let end = late.end(outcome, |outcome| render_outcome(&call, outcome));
                     Some((end, (None, None)))
                 }
             }
         }
     });
-    let mut reply = Response::new(Body::from_stream(pieces));
+    let mut reply = Response::new(Body::from_stream(chunks));
     *reply.status_mut() = StatusCode::OK;
     reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     reply
 }
 
-fn tail(call: &Call, outcome: Outcome) -> Bytes {
+fn render_outcome(call: &Call, outcome: Outcome) -> Bytes {
     let text = match outcome {
         Ok(done) => done.document.finish(),
         Err(error) => {
@@ -154,11 +158,11 @@ mod tests {
     use crate::s3::error::{Code, S3Error};
 
     #[test]
-    fn a_copy_that_fails_late_is_no_whole_answer() {
+    fn a_late_copy_failure_aborts_the_response() {
         let fail = || Err(S3Error::from(Code::InternalError));
 
-        let copy = LateFailure::BrokenOff.end(fail(), |_| Bytes::from_static(b"<Error>"));
-        let completion = LateFailure::Told.end(fail(), |_| Bytes::from_static(b"<Error>"));
+        let copy = LateFailure::Abort.end(fail(), |_| Bytes::from_static(b"<Error>"));
+        let completion = LateFailure::ErrorDocument.end(fail(), |_| Bytes::from_static(b"<Error>"));
 
         assert!(copy.is_err_and(|error| error.code == Code::InternalError));
         assert_eq!(completion.unwrap(), "<Error>");

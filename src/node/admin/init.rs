@@ -20,50 +20,53 @@ use crate::membership::{BootstrapError, Liveness, PeerState, facts};
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::{NodeId, name_of};
 
-use super::control::Control;
+use super::control::AdminBackend;
 use super::health::codes::HealthCode;
 
-impl Control {
+impl AdminBackend {
     /// Creates the first layout. If a matching layout already exists, sends it to all members
     /// again.
-    pub(super) async fn found(&self, request: InitRequest) -> Result<InitReport, AdminError> {
+    pub(super) async fn init_cluster(
+        &self,
+        request: InitRequest,
+    ) -> Result<InitReport, AdminError> {
         let expected = usize::try_from(request.expect).unwrap_or(usize::MAX);
         let membership = &self.node.membership;
         if let Some(layout) = membership.holder().current() {
-            self.agree(&layout, expected)?;
+            self.check_layout_matches(&layout, expected)?;
             let missed = membership.bring_to_members(&layout).await;
-            return Ok(self.founded(&layout, missed));
+            return Ok(self.init_report(&layout, missed));
         }
-        refuse_to_be_alone(expected, self.others)?;
-        let patience = Duration::from_secs(u64::from(request.wait_seconds));
-        let made = membership.init(expected, self.partitions, patience).await;
-        let layout = made.map_err(|error| self.refuse(error))?;
+        reject_single_node_with_peers(expected, self.other_peer_count)?;
+        let timeout = Duration::from_secs(u64::from(request.wait_seconds));
+        let result = membership.init(expected, self.partitions, timeout).await;
+        let layout = result.map_err(|error| self.bootstrap_error(error))?;
         // Other nodes may already have had a layout, which `init` then returns.
-        self.agree(&layout, expected)?;
-        Ok(self.founded(&layout, Vec::new()))
+        self.check_layout_matches(&layout, expected)?;
+        Ok(self.init_report(&layout, Vec::new()))
     }
 
-    fn agree(&self, layout: &Layout, expected: usize) -> Result<(), AdminError> {
+    fn check_layout_matches(&self, layout: &Layout, expected: usize) -> Result<(), AdminError> {
         match layout.member(self.node.coordinator.site().node) {
-            Some(_) => agree(layout, expected),
-            None => Err(self.outside()),
+            Some(_) => check_layout_matches(layout, expected),
+            None => Err(self.not_a_member_error()),
         }
     }
 
     /// Returns the error for a node that sees an existing cluster but is not one of its members.
-    fn outside(&self) -> AdminError {
+    fn not_a_member_error(&self) -> AdminError {
         let message = "a cluster already exists, and this node is not a member of it";
         AdminError::new(ErrorKind::AlreadyInitialized, message)
             .next(format!("on a member, run: quorate node add {}", self.node.settings.name))
     }
 
-    fn refuse(&self, error: BootstrapError) -> AdminError {
+    fn bootstrap_error(&self, error: BootstrapError) -> AdminError {
         let message = error.to_string();
         match error {
             BootstrapError::TooMany { .. } | BootstrapError::TooFew { .. }
-                if is_left_out(&self.node.membership.gossip().peers()) =>
+                if any_peer_has_layout(&self.node.membership.gossip().peers()) =>
             {
-                self.outside()
+                self.not_a_member_error()
             }
             BootstrapError::AlreadyMember(_) => {
                 AdminError::new(ErrorKind::AlreadyInitialized, message).next("quorate status")
@@ -75,7 +78,7 @@ impl Control {
         }
     }
 
-    fn founded(&self, layout: &Layout, missed: Vec<BootstrapError>) -> InitReport {
+    fn init_report(&self, layout: &Layout, missed: Vec<BootstrapError>) -> InitReport {
         let names = self.node.names();
         let name = |node: NodeId| name_of(&names, node);
         let missed = missed.into_iter().map(|error| match error {
@@ -92,7 +95,7 @@ impl Control {
 }
 
 /// Checks that `layout` has the expected number of members, or that it succeeds the first layout.
-fn agree(layout: &Layout, expected: usize) -> Result<(), AdminError> {
+fn check_layout_matches(layout: &Layout, expected: usize) -> Result<(), AdminError> {
     let nodes = layout.members().len();
     if nodes == expected || layout.version() > LayoutVersion(1) {
         return Ok(());
@@ -107,7 +110,7 @@ fn agree(layout: &Layout, expected: usize) -> Result<(), AdminError> {
 
 /// Rejects a single-node cluster if `others`, the number of other nodes in `cluster.peers`, is
 /// not 0.
-fn refuse_to_be_alone(expected: usize, others: usize) -> Result<(), AdminError> {
+fn reject_single_node_with_peers(expected: usize, others: usize) -> Result<(), AdminError> {
     if expected > 1 || others == 0 {
         return Ok(());
     }
@@ -122,24 +125,24 @@ fn refuse_to_be_alone(expected: usize, others: usize) -> Result<(), AdminError> 
 
 /// Returns the command that initializes the cluster. The operator must supply the node count,
 /// because a blocked port may hide some nodes.
-pub(super) fn first_step(peers: &[PeerState]) -> String {
+pub(super) fn init_advice(peers: &[PeerState]) -> String {
     // Peers that are down may be former identities of nodes whose data directories were emptied.
-    let seen = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
-    let are = if seen == 1 { "is" } else { "are" };
+    let visible = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
+    let are = if visible == 1 { "is" } else { "are" };
     format!(
-        "quorate cluster init --expect N   (N = number of initial nodes; {seen} {are} visible now)"
+        "quorate cluster init --expect N   (N = number of initial nodes; {visible} {are} visible now)"
     )
 }
 
 /// Returns whether any peer has a layout. For a node without a layout, this means that a cluster
 /// exists which does not include the node.
-pub(in crate::node) fn is_left_out(peers: &[PeerState]) -> bool {
+pub(in crate::node) fn any_peer_has_layout(peers: &[PeerState]) -> bool {
     peers.iter().any(|peer| peer.facts.get(facts::LAYOUT).is_some_and(|version| version != "0"))
 }
 
 /// Returns the finding for the node called `name`, which has no layout.
-pub(super) fn no_layout(name: &str, peers: &[PeerState]) -> Finding {
-    match is_left_out(peers) {
+pub(super) fn no_layout_finding(name: &str, peers: &[PeerState]) -> Finding {
+    match any_peer_has_layout(peers) {
         true => HealthCode::NotAMember.finding(
             "this node is not a member of the cluster yet and serves no requests",
             format!(
@@ -148,12 +151,12 @@ pub(super) fn no_layout(name: &str, peers: &[PeerState]) -> Finding {
             ),
         ),
         false => HealthCode::NoLayout
-            .finding("the cluster is not initialized and serves no requests", first_step(peers)),
+            .finding("the cluster is not initialized and serves no requests", init_advice(peers)),
     }
 }
 
 /// Returns a finding if the local node, `own`, has been removed from the layout.
-pub(super) fn removed(layout: &Layout, own: NodeId) -> Option<Finding> {
+pub(super) fn removed_finding(layout: &Layout, own: NodeId) -> Option<Finding> {
     layout.member(own).is_none().then(|| {
         HealthCode::NotAMember.finding(
             "this node was removed from the cluster and serves no requests",
@@ -166,7 +169,10 @@ pub(super) fn removed(layout: &Layout, own: NodeId) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{agree, first_step, no_layout, refuse_to_be_alone, removed};
+    use super::{
+        check_layout_matches, init_advice, no_layout_finding, reject_single_node_with_peers,
+        removed_finding,
+    };
     use crate::admin::ErrorKind;
     use crate::membership::{Liveness, PeerState};
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
@@ -193,56 +199,58 @@ mod tests {
     }
 
     #[test]
-    fn founding_the_same_cluster_again_is_no_failure() {
+    fn repeated_initialization_succeeds() {
         let partitions = PartitionCount::new(64).unwrap();
         let members = (1..=3).map(member).collect();
         let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
 
-        agree(&layout, 3).unwrap();
-        let refused = agree(&layout, 4).unwrap_err();
+        check_layout_matches(&layout, 3).unwrap();
+        let error = check_layout_matches(&layout, 4).unwrap_err();
 
-        assert_eq!(refused.code, ErrorKind::AlreadyInitialized);
-        assert!(refused.message.contains("node count of 3, not 4"), "{}", refused.message);
+        assert_eq!(error.code, ErrorKind::AlreadyInitialized);
+        assert!(error.message.contains("node count of 3, not 4"), "{}", error.message);
 
         let grown = layout.next((1..=5).map(member).collect()).unwrap();
-        agree(&grown, 3).unwrap();
+        check_layout_matches(&grown, 3).unwrap();
     }
 
     #[test]
-    fn a_node_that_was_removed_can_be_switched_off() {
+    fn removed_node_is_advised_to_shut_down() {
         let partitions = PartitionCount::new(64).unwrap();
         let members = vec![member(1)];
         let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
 
-        assert!(removed(&layout, member(1).node).is_none());
-        assert!(removed(&layout, member(2).node).unwrap().next.contains("shut this node down"));
+        assert!(removed_finding(&layout, member(1).node).is_none());
+        assert!(
+            removed_finding(&layout, member(2).node).unwrap().next.contains("shut this node down")
+        );
     }
 
     #[test]
-    fn a_node_that_is_to_have_peers_founds_no_cluster_alone() {
-        refuse_to_be_alone(1, 0).unwrap();
-        refuse_to_be_alone(3, 2).unwrap();
+    fn node_with_peers_rejects_single_node_cluster() {
+        reject_single_node_with_peers(1, 0).unwrap();
+        reject_single_node_with_peers(3, 2).unwrap();
 
-        let refused = refuse_to_be_alone(1, 2).unwrap_err();
+        let error = reject_single_node_with_peers(1, 2).unwrap_err();
 
-        assert!(refused.message.contains("cluster.peers lists 2 more"), "{}", refused.message);
+        assert!(error.message.contains("cluster.peers lists 2 more"), "{}", error.message);
     }
 
     #[test]
-    fn nobody_is_told_to_found_a_cluster_of_as_many_nodes_as_are_seen() {
+    fn init_advice_leaves_the_node_count_to_the_operator() {
         let up = || peer(Liveness::Up, "0");
 
-        assert!(first_step(&[up()]).contains("--expect N "));
-        assert!(first_step(&[up(), peer(Liveness::Down, "0")]).contains("1 is visible now"));
-        assert!(first_step(&[up(), up(), up()]).contains("3 are visible now"));
+        assert!(init_advice(&[up()]).contains("--expect N "));
+        assert!(init_advice(&[up(), peer(Liveness::Down, "0")]).contains("1 is visible now"));
+        assert!(init_advice(&[up(), up(), up()]).contains("3 are visible now"));
     }
 
     #[test]
-    fn a_node_that_its_cluster_does_not_know_is_not_told_to_found_one() {
-        let knows = |version| peer(Liveness::Up, version);
+    fn non_member_is_not_advised_to_initialize_a_second_cluster() {
+        let peer_with_layout = |version| peer(Liveness::Up, version);
 
-        assert_eq!(no_layout("n4", &[knows("0")]).code, "NO_LAYOUT");
-        let left_out = no_layout("n4", &[knows("0"), knows("1")]);
+        assert_eq!(no_layout_finding("n4", &[peer_with_layout("0")]).code, "NO_LAYOUT");
+        let left_out = no_layout_finding("n4", &[peer_with_layout("0"), peer_with_layout("1")]);
 
         assert_eq!(left_out.code, "NOT_A_MEMBER");
         assert!(left_out.next.contains("quorate node add n4") && left_out.next.contains("mounted"));

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::types::ByteCount;
 
 use super::sections::{Config, LogFormat};
-use super::values::duration::shown;
+use super::values::duration::format_duration;
 
 /// A key in the form `section.key`, and its formatted value.
 type Setting = (&'static str, String);
@@ -36,7 +36,7 @@ impl Config {
             ("cluster.peers", list(&cluster.peers)),
             ("cluster.expect", cluster.expect.to_string()),
             ("cluster.partitions", cluster.partitions.to_string()),
-            ("cluster.auth_stale_max", shown(cluster.auth_stale_max)),
+            ("cluster.auth_stale_max", format_duration(cluster.auth_stale_max)),
             ("peer.listen", address(peer.listen)),
             (
                 "peer.advertise",
@@ -51,7 +51,7 @@ impl Config {
             ("s3.root_domains", list(&s3.root_domains)),
             ("s3.trusted_proxies", list(&s3.trusted_proxies)),
             ("s3.default_level", s3.default_level.to_string()),
-            ("s3.lifecycle_day", shown(s3.lifecycle_day)),
+            ("s3.lifecycle_day", format_duration(s3.lifecycle_day)),
             ("classes", classes.0.to_string()),
             ("kv.listen", address(kv.listen)),
             ("kv.tls_listen", kv.tls_listen.map(address).unwrap_or_default()),
@@ -67,17 +67,17 @@ impl Config {
             ("store.segment_size", bytes(store.segment_size)),
             ("store.inline_max", bytes(store.inline_max)),
             ("store.attached_max", bytes(store.attached_max)),
-            ("store.read_grace", shown(store.read_grace)),
-            ("store.scrub_interval", shown(store.scrub_interval)),
+            ("store.read_grace", format_duration(store.read_grace)),
+            ("store.scrub_interval", format_duration(store.scrub_interval)),
             ("hints.bytes_max", bytes(hints.bytes_max)),
-            ("hints.age_max", shown(hints.age_max)),
-            ("repair.interval", shown(repair.interval)),
-            ("repair.purge_lag", shown(repair.purge_lag)),
+            ("hints.age_max", format_duration(hints.age_max)),
+            ("repair.interval", format_duration(repair.interval)),
+            ("repair.purge_lag", format_duration(repair.purge_lag)),
             ("repair.fetch_rate", repair.fetch_rate.map(bytes).unwrap_or_default()),
             ("limits.requests", limits.requests.to_string()),
             ("limits.body_bytes", bytes(limits.body_bytes)),
             ("limits.connections", limits.connections.to_string()),
-            ("limits.request_deadline", shown(limits.request_deadline)),
+            ("limits.request_deadline", format_duration(limits.request_deadline)),
             ("log.format", if log.format == LogFormat::Json { "json" } else { "text" }.to_owned()),
             ("log.filter", log.filter.clone()),
         ]
@@ -89,7 +89,7 @@ impl Config {
 fn bytes(count: ByteCount) -> String {
     match count.0 {
         0..1024 => count.to_string(),
-        exactly => format!("{count} ({exactly} bytes)"),
+        exact => format!("{count} ({exact} bytes)"),
     }
 }
 
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_shown_in_one_form_and_the_defaults_are_not() {
+    fn non_default_settings_are_shown_normalized() {
         let mut config = Config::default();
         config.node.capacity = ByteCount(2_000_000_000_000);
         config.admin.listen = "0.0.0.0:9001".parse().unwrap();

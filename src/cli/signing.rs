@@ -6,26 +6,26 @@ use clap::Args;
 
 use crate::client::{Authorization, Credentials, Signer, Trust};
 
-use super::given;
+use super::value_parsers;
 
 /// Options shared by all commands that sign requests.
 #[derive(Args, Debug)]
-pub(super) struct Caller {
+pub(super) struct SigningArgs {
     /// Access key ID to sign requests with
-    #[arg(long, env = "AWS_ACCESS_KEY_ID", value_parser = given::text, value_name = "ID")]
+    #[arg(long, env = "AWS_ACCESS_KEY_ID", value_parser = value_parsers::text, value_name = "ID")]
     access_key_id: String,
     /// Secret access key to sign requests with
     #[arg(
         long,
         env = "AWS_SECRET_ACCESS_KEY",
         hide_env_values = true,
-        value_parser = given::text,
+        value_parser = value_parsers::text,
         allow_hyphen_values = true,
         value_name = "SECRET"
     )]
     secret_access_key: String,
     /// Region to use in request signatures
-    #[arg(long, env = "AWS_DEFAULT_REGION", value_parser = given::text, default_value = "us-east-1")]
+    #[arg(long, env = "AWS_DEFAULT_REGION", value_parser = value_parsers::text, default_value = "us-east-1")]
     pub(super) region: String,
     /// Trust only the CA certificates in this PEM file [default: the system's trust store]
     #[arg(long, value_name = "PEM", conflicts_with = "insecure")]
@@ -35,7 +35,7 @@ pub(super) struct Caller {
     insecure: bool,
 }
 
-impl Caller {
+impl SigningArgs {
     /// Returns an authorization that signs requests with these credentials.
     pub(super) fn authorization(&self) -> Authorization {
         Authorization::Signature(Signer::new(Credentials {

@@ -14,8 +14,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::admin::{Finding, Lacking, WithoutQuorum};
-use crate::node::start::{COPIES, Node};
+use crate::admin::{Finding, QuorumShortfall, WithoutQuorum};
+use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
 use crate::registry::settings::KvMode;
 use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
@@ -25,38 +25,38 @@ use crate::types::{NodeId, counted};
 use super::codes::HealthCode;
 
 /// Maximum number of partitions listed in a finding. `quorate status -o json` lists all of them.
-const NAMED_MAX: usize = 8;
+const PARTITIONS_LISTED_MAX: usize = 8;
 
 /// The operations that a node can perform for its partitions. Each variant includes the abilities
 /// of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::node) enum Ability {
+pub(in crate::node) enum NodeAbility {
     Down,
     /// The node is up, but its disk accepts no writes.
     ReadOnly,
     /// The node accepts writes, but cannot vote in Paxos rounds.
-    Voteless,
+    NonVoting,
     Up,
 }
 
 /// The partitions that lack one kind of quorum, and the nodes that are missing from those quorums.
 #[derive(Default)]
-pub(in crate::node) struct Short {
+pub(in crate::node) struct PartitionShortfall {
     partitions: Vec<Partition>,
     waits_for: BTreeSet<NodeId>,
 }
 
-impl Short {
-    /// Records `partition` if fewer than `needed` of `nodes` have at least the ability `least`.
+impl PartitionShortfall {
+    /// Records `partition` if fewer than `needed` of `nodes` have at least the ability `required`.
     /// Callers must pass partitions in ascending order.
-    fn judge(
+    fn evaluate(
         &mut self,
         partition: Partition,
-        nodes: &[(NodeId, Ability)],
-        least: Ability,
+        nodes: &[(NodeId, NodeAbility)],
+        required: NodeAbility,
         needed: usize,
     ) {
-        let missing = || nodes.iter().filter(|(_, ability)| *ability < least);
+        let missing = || nodes.iter().filter(|(_, ability)| *ability < required);
         if nodes.len() - missing().count() >= needed {
             return;
         }
@@ -70,8 +70,8 @@ impl Short {
         self.partitions.len()
     }
 
-    fn named(&self, name: &dyn Fn(NodeId) -> String) -> Lacking {
-        Lacking {
+    fn named(&self, name: &dyn Fn(NodeId) -> String) -> QuorumShortfall {
+        QuorumShortfall {
             partitions: self.partitions.iter().map(|partition| partition.as_u32()).collect(),
             waits_for: self.waits_for.iter().map(|node| name(*node)).collect(),
         }
@@ -80,78 +80,96 @@ impl Short {
 
 /// The partitions that lack a read quorum, a write quorum or a Paxos majority.
 #[derive(Default)]
-pub(in crate::node) struct Reach {
-    pub(in crate::node) unreadable: Short,
+pub(in crate::node) struct QuorumAvailability {
+    pub(in crate::node) unreadable: PartitionShortfall,
     /// Partitions without a write quorum, including the unreadable partitions.
-    pub(in crate::node) unwritable: Short,
+    pub(in crate::node) unwritable: PartitionShortfall,
     /// Partitions without a Paxos majority, including those in which running replicas cannot vote
     /// or cannot store a vote.
-    pub(in crate::node) undecided: Short,
+    pub(in crate::node) without_paxos_majority: PartitionShortfall,
     /// Number of partitions with a replica that is down, whether or not they still have a quorum.
     under_replicated: usize,
 }
 
 /// The quorums that the buckets need.
-pub(in crate::node) struct Demands {
+pub(in crate::node) struct QuorumRequirements {
     /// Replication factors that need a majority of their replicas.
     pub(in crate::node) majorities: BTreeSet<usize>,
     /// The replication factor and the consistency level of each bucket.
     pub(in crate::node) levels: BTreeSet<(usize, Level)>,
 }
 
-/// Evaluates the quorums of every partition. `of` returns the ability of a member.
-pub(in crate::node) fn reach(
+/// Evaluates the quorums of every partition. `ability_of` returns the ability of a member.
+pub(in crate::node) fn availability(
     layout: &Layout,
-    demands: &Demands,
-    of: &dyn Fn(NodeId) -> Ability,
+    requirements: &QuorumRequirements,
+    ability_of: &dyn Fn(NodeId) -> NodeAbility,
     uncounted: &UncountedReplicas,
-) -> Reach {
+) -> QuorumAvailability {
     let members = layout.members().iter();
-    let members: BTreeMap<NodeId, Ability> =
-        members.map(|member| (member.node, of(member.node))).collect();
-    let mut reach = Reach::default();
-    if uncounted.is_empty() && members.values().all(|ability| *ability == Ability::Up) {
-        return reach;
+    let members: BTreeMap<NodeId, NodeAbility> =
+        members.map(|member| (member.node, ability_of(member.node))).collect();
+    let mut availability = QuorumAvailability::default();
+    if uncounted.is_empty() && members.values().all(|ability| *ability == NodeAbility::Up) {
+        return availability;
     }
-    let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(Ability::Down);
-    let widest = demands.majorities.last().copied().unwrap_or(COPIES);
+    let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
+    let widest = requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
     for partition in layout.partitions().iter() {
-        let keepers = ReplicaSet::of(layout, partition);
+        let replica_set = ReplicaSet::of(layout, partition);
         let of_replica = |node: &NodeId| {
             let counts = uncounted.get(node).is_none_or(|it| !it.contains(&partition));
-            (*node, if counts { of_member(node) } else { Ability::Down })
+            (*node, if counts { of_member(node) } else { NodeAbility::Down })
         };
-        let nodes: Vec<(NodeId, Ability)> = keepers.all().iter().map(of_replica).collect();
-        reach.judge(partition, &nodes, demands);
-        let is_degraded = keepers.owners(widest).iter().any(|it| of_member(it) == Ability::Down);
-        reach.under_replicated += usize::from(is_degraded);
+        let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
+        availability.evaluate(partition, &nodes, requirements);
+        let is_degraded =
+            replica_set.owners(widest).iter().any(|it| of_member(it) == NodeAbility::Down);
+        availability.under_replicated += usize::from(is_degraded);
     }
-    reach
+    availability
 }
 
-impl Reach {
+impl QuorumAvailability {
     /// Evaluates one partition. `nodes` is its preference list: the replicas, followed by the
     /// fallback nodes.
-    fn judge(&mut self, partition: Partition, nodes: &[(NodeId, Ability)], demands: &Demands) {
-        let owners_of = |n: usize| &nodes[..n.min(nodes.len())];
-        for &n in &demands.majorities {
-            let owners = owners_of(n);
-            let majority = Level::Strict.writes(owners.len());
-            self.unreadable.judge(partition, owners, Ability::ReadOnly, majority);
-            self.unwritable.judge(partition, owners, Ability::Voteless, majority);
-            self.undecided.judge(partition, owners, Ability::Up, majority);
+    fn evaluate(
+        &mut self,
+        partition: Partition,
+        nodes: &[(NodeId, NodeAbility)],
+        requirements: &QuorumRequirements,
+    ) {
+        let replicas_for = |n: usize| &nodes[..n.min(nodes.len())];
+        for &n in &requirements.majorities {
+            let replicas = replicas_for(n);
+            let majority = Level::Strict.writes(replicas.len());
+            self.unreadable.evaluate(partition, replicas, NodeAbility::ReadOnly, majority);
+            self.unwritable.evaluate(partition, replicas, NodeAbility::NonVoting, majority);
+            self.without_paxos_majority.evaluate(partition, replicas, NodeAbility::Up, majority);
         }
-        for &(n, level) in &demands.levels {
-            let owners = owners_of(n);
-            let serving = if level.is_sloppy() { nodes } else { owners };
+        for &(n, level) in &requirements.levels {
+            let replicas = replicas_for(n);
+            let serving = if level.is_sloppy() { nodes } else { replicas };
             // An unreadable partition is also unwritable, and an unwritable partition also lacks a
             // Paxos majority.
-            for short in [&mut self.unreadable, &mut self.unwritable, &mut self.undecided] {
-                short.judge(partition, owners, Ability::ReadOnly, 1);
-                short.judge(partition, serving, Ability::ReadOnly, level.reads(owners.len()));
+            for shortfall in
+                [&mut self.unreadable, &mut self.unwritable, &mut self.without_paxos_majority]
+            {
+                shortfall.evaluate(partition, replicas, NodeAbility::ReadOnly, 1);
+                shortfall.evaluate(
+                    partition,
+                    serving,
+                    NodeAbility::ReadOnly,
+                    level.reads(replicas.len()),
+                );
             }
-            for short in [&mut self.unwritable, &mut self.undecided] {
-                short.judge(partition, serving, Ability::Voteless, level.writes(owners.len()));
+            for shortfall in [&mut self.unwritable, &mut self.without_paxos_majority] {
+                shortfall.evaluate(
+                    partition,
+                    serving,
+                    NodeAbility::NonVoting,
+                    level.writes(replicas.len()),
+                );
             }
         }
     }
@@ -159,39 +177,39 @@ impl Reach {
 
 /// Returns the replication factors that need a majority of their replicas. Each item of `buckets`
 /// holds a bucket's replication factor, consistency level and key-value mode.
-fn deciding(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usize> {
+fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usize> {
     let decided = buckets.filter(|(n, level, kv)| {
-        usize::from(*n) == COPIES || !level.is_sloppy() || *kv == KvMode::Strong
+        usize::from(*n) == DEFAULT_REPLICATION_FACTOR || !level.is_sloppy() || *kv == KvMode::Strong
     });
-    let mut copies: BTreeSet<usize> = decided.map(|(n, ..)| usize::from(n)).collect();
-    if copies.is_empty() {
-        copies.insert(COPIES);
+    let mut factors: BTreeSet<usize> = decided.map(|(n, ..)| usize::from(n)).collect();
+    if factors.is_empty() {
+        factors.insert(DEFAULT_REPLICATION_FACTOR);
     }
-    copies
+    factors
 }
 
 impl Node {
-    /// Returns the quorum requirements of all buckets, as input for [`reach`].
-    pub(in crate::node) fn quorum_demands(&self) -> Demands {
+    /// Returns the quorum requirements of all buckets, as input for [`availability`].
+    pub(in crate::node) fn quorum_requirements(&self) -> QuorumRequirements {
         let buckets = self.directory.buckets();
-        Demands {
-            majorities: deciding(buckets.iter().map(|it| (it.n, it.level, it.settings.kv))),
+        QuorumRequirements {
+            majorities: majority_factors(buckets.iter().map(|it| (it.n, it.level, it.settings.kv))),
             levels: buckets.iter().map(|it| (usize::from(it.n), it.level)).collect(),
         }
     }
 }
 
-impl Reach {
+impl QuorumAvailability {
     /// Converts the result into its API form, with partition numbers and node names.
     pub(in crate::node) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
         WithoutQuorum {
             all: self.unreadable.named(name),
             writes: self.unwritable.named(name),
-            strong: self.undecided.named(name),
+            strong: self.without_paxos_majority.named(name),
         }
     }
 
-    /// Returns the findings about quorums. `named` must be the result of [`Reach::named`].
+    /// Returns the findings about quorums. `named` must be the result of [`QuorumAvailability::named`].
     pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
         let WithoutQuorum { all, writes, strong } = named;
@@ -200,7 +218,7 @@ impl Reach {
                 "too few replicas are available for a quorum in {} (joining and rebuilding \
                  replicas do not count), so requests for the keys stored there return 503: {}",
                 counted(self.unreadable.count() as u64, "partition"),
-                which(all)
+                describe_partitions(all)
             );
             let next = "keep all nodes running until their replicas have caught up; 'quorate transfers' \
                  and 'quorate repair status' show the progress";
@@ -211,18 +229,18 @@ impl Reach {
                 "too few replicas have a writable disk to form a write quorum in {}, so writes \
                  to the keys stored there are rejected: {}",
                 counted(self.unwritable.count() as u64, "partition"),
-                which(writes)
+                describe_partitions(writes)
             );
             let next =
                 "free space on the disks that are full, and repair the disks that have stopped";
             findings.push(HealthCode::PartitionReadOnly.finding(summary, next));
         }
-        if self.undecided.count() > self.unwritable.count() {
+        if self.without_paxos_majority.count() > self.unwritable.count() {
             let summary = format!(
                 "fewer than a majority of the replicas can vote in {}, so requests for the \
                  strong keys stored there return 503: {}",
-                counted(self.undecided.count() as u64, "partition"),
-                which(strong)
+                counted(self.without_paxos_majority.count() as u64, "partition"),
+                describe_partitions(strong)
             );
             let next = "keep all nodes running; rebuilt and restarted nodes regain their votes \
                  automatically";
@@ -242,10 +260,11 @@ impl Reach {
 }
 
 /// Formats the first few partition numbers and the nodes that the partitions are waiting for.
-fn which(lacking: &Lacking) -> String {
-    let Lacking { partitions, waits_for } = lacking;
-    let first: Vec<String> = partitions.iter().take(NAMED_MAX).map(u32::to_string).collect();
-    let more = match partitions.len().saturating_sub(NAMED_MAX) {
+fn describe_partitions(lacking: &QuorumShortfall) -> String {
+    let QuorumShortfall { partitions, waits_for } = lacking;
+    let first: Vec<String> =
+        partitions.iter().take(PARTITIONS_LISTED_MAX).map(u32::to_string).collect();
+    let more = match partitions.len().saturating_sub(PARTITIONS_LISTED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
@@ -256,7 +275,9 @@ fn which(lacking: &Lacking) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Ability, Demands, Reach, deciding, reach};
+    use super::{
+        NodeAbility, QuorumAvailability, QuorumRequirements, availability, majority_factors,
+    };
     use crate::registry::settings::KvMode;
     use crate::replication::Level;
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
@@ -269,13 +290,19 @@ mod tests {
 
     /// Evaluates a three-node cluster for the given replication factors, with the nodes in `down`
     /// unavailable.
-    fn without(down: &[u8], copies: &[usize]) -> Reach {
-        let demands =
-            Demands { majorities: copies.iter().copied().collect(), levels: BTreeSet::new() };
-        judged(down, &demands, &UncountedReplicas::new())
+    fn with_nodes_down(down: &[u8], factors: &[usize]) -> QuorumAvailability {
+        let requirements = QuorumRequirements {
+            majorities: factors.iter().copied().collect(),
+            levels: BTreeSet::new(),
+        };
+        evaluate_cluster(down, &requirements, &UncountedReplicas::new())
     }
 
-    fn judged(down: &[u8], demands: &Demands, uncounted: &UncountedReplicas) -> Reach {
+    fn evaluate_cluster(
+        down: &[u8],
+        requirements: &QuorumRequirements,
+        uncounted: &UncountedReplicas,
+    ) -> QuorumAvailability {
         let member = |number| Member {
             node: node(number),
             zone: Zone::new("a"),
@@ -286,80 +313,84 @@ mod tests {
         let members = (1..=3).map(member).collect();
         let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
         let is_down = |id: NodeId| down.iter().any(|number| node(*number) == id);
-        reach(
+        availability(
             &layout,
-            demands,
-            &|id| if is_down(id) { Ability::Down } else { Ability::Up },
+            requirements,
+            &|id| if is_down(id) { NodeAbility::Down } else { NodeAbility::Up },
             uncounted,
         )
     }
 
     #[test]
-    fn a_replica_that_is_up_and_does_not_count_is_not_part_of_a_quorum() {
-        let demands = Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+    fn joining_replica_does_not_count_toward_a_quorum() {
+        let requirements =
+            QuorumRequirements { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
         let joining =
             UncountedReplicas::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
 
-        assert_eq!(judged(&[], &demands, &joining).unreadable.count(), 0);
-        let named = judged(&[1], &demands, &joining).named(&|id| id.as_bytes()[0].to_string());
+        assert_eq!(evaluate_cluster(&[], &requirements, &joining).unreadable.count(), 0);
+        let named = evaluate_cluster(&[1], &requirements, &joining)
+            .named(&|id| id.as_bytes()[0].to_string());
         assert_eq!(named.all.partitions, [4, 9]);
         assert_eq!(named.all.waits_for, ["1", "2"]);
     }
 
     #[test]
-    fn each_level_is_judged_by_its_own_quorums() {
-        let short = |n: usize, level| {
-            let demands =
-                Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::from([(n, level)]) };
-            let reach = judged(&[1], &demands, &UncountedReplicas::new());
-            (reach.unreadable.count(), reach.unwritable.count())
+    fn each_level_is_evaluated_against_its_own_quorums() {
+        let shortfall = |n: usize, level| {
+            let requirements = QuorumRequirements {
+                majorities: BTreeSet::from([3]),
+                levels: BTreeSet::from([(n, level)]),
+            };
+            let availability = evaluate_cluster(&[1], &requirements, &UncountedReplicas::new());
+            (availability.unreadable.count(), availability.unwritable.count())
         };
 
-        assert_eq!(short(3, Level::All), (16, 16));
-        assert_eq!(short(3, Level::Numbers { r: 1, w: 3 }), (0, 16));
-        assert_eq!(short(2, Level::Quorum), (0, 0), "a fallback node completes the quorum");
-        assert!((1..16).contains(&short(1, Level::Eventual).0), "a read needs one replica");
+        assert_eq!(shortfall(3, Level::All), (16, 16));
+        assert_eq!(shortfall(3, Level::Numbers { r: 1, w: 3 }), (0, 16));
+        assert_eq!(shortfall(2, Level::Quorum), (0, 0), "a fallback node completes the quorum");
+        assert!((1..16).contains(&shortfall(1, Level::Eventual).0), "a read needs one replica");
     }
 
     #[test]
-    fn one_node_down_takes_the_quorum_of_two_copies_and_not_of_three() {
-        let (three, two) = (without(&[1], &[3]), without(&[1], &[2, 3]));
+    fn one_failure_breaks_the_quorum_of_two_replicas_but_not_of_three() {
+        let (three, two) = (with_nodes_down(&[1], &[3]), with_nodes_down(&[1], &[2, 3]));
 
-        assert_eq!((three.unreadable.count(), three.undecided.count()), (0, 0));
+        assert_eq!((three.unreadable.count(), three.without_paxos_majority.count()), (0, 0));
         // Only the partitions in which node 1 is one of the first two replicas are affected.
         assert!((1..16).contains(&two.unreadable.count()), "{}", two.unreadable.count());
-        assert_eq!(two.undecided.count(), two.unreadable.count());
+        assert_eq!(two.without_paxos_majority.count(), two.unreadable.count());
         assert_eq!((three.under_replicated, two.under_replicated), (16, 16));
     }
 
     #[test]
-    fn every_number_of_copies_counts_that_nobody_stands_in_for() {
+    fn every_replication_factor_without_fallbacks_needs_a_majority() {
         let bucket = |n, level| (n, level, KvMode::Siblings);
-        let deciding = |buckets: &[(u8, Level, KvMode)]| -> Vec<usize> {
-            deciding(buckets.iter().copied()).into_iter().collect()
+        let majority_factors = |buckets: &[(u8, Level, KvMode)]| -> Vec<usize> {
+            majority_factors(buckets.iter().copied()).into_iter().collect()
         };
 
-        assert_eq!(deciding(&[]), [3]);
-        assert_eq!(deciding(&[bucket(2, Level::Quorum), bucket(5, Level::Eventual)]), [3]);
-        assert_eq!(deciding(&[bucket(2, Level::Strong), bucket(3, Level::Quorum)]), [2, 3]);
-        assert_eq!(deciding(&[bucket(5, Level::Strict), bucket(1, Level::All)]), [1, 5]);
-        assert_eq!(deciding(&[(2, Level::Quorum, KvMode::Strong)]), [2]);
+        assert_eq!(majority_factors(&[]), [3]);
+        assert_eq!(majority_factors(&[bucket(2, Level::Quorum), bucket(5, Level::Eventual)]), [3]);
+        assert_eq!(majority_factors(&[bucket(2, Level::Strong), bucket(3, Level::Quorum)]), [2, 3]);
+        assert_eq!(majority_factors(&[bucket(5, Level::Strict), bucket(1, Level::All)]), [1, 5]);
+        assert_eq!(majority_factors(&[(2, Level::Quorum, KvMode::Strong)]), [2]);
     }
 
     #[test]
-    fn partitions_without_a_quorum_are_named_with_the_nodes_that_they_wait_for() {
-        let reach = without(&[1, 3], &[3]);
+    fn finding_lists_partitions_and_missing_nodes() {
+        let availability = with_nodes_down(&[1, 3], &[3]);
 
-        let named = reach.named(&|id| format!("n{}", id.as_bytes()[0]));
-        let findings = reach.findings(&named);
+        let named = availability.named(&|id| format!("n{}", id.as_bytes()[0]));
+        let findings = availability.findings(&named);
 
         assert_eq!(named.all.partitions, (0..16).collect::<Vec<u32>>());
         assert_eq!(named.all.waits_for, ["n1", "n3"]);
         assert_eq!(findings[0].code, "PARTITION_UNAVAILABLE");
-        let told = &findings[0].summary;
+        let summary = &findings[0].summary;
         assert!(
-            told.ends_with(": 0, 1, 2, 3, 4, 5, 6, 7 and 8 more, waiting for n1, n3"),
-            "{told}"
+            summary.ends_with(": 0, 1, 2, 3, 4, 5, 6, 7 and 8 more, waiting for n1, n3"),
+            "{summary}"
         );
     }
 }

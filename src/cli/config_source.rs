@@ -13,25 +13,25 @@ use rustix::system::uname;
 
 use crate::env::OsEntropy;
 use crate::node::config::{
-    Beginning, Completed, Config, DirectoryChoice, Fileless, Kept, MIGRATION_GUIDE, MinioVariables,
-    RootCredential, Secret, Starter,
+    CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
+    MIGRATION_GUIDE, MinioVariables, RootCredential, Secret, StartingUser,
 };
 
 use super::config::overrides;
-use super::given;
+use super::value_parsers;
 
 /// Configuration file of the packaged system service.
-const SERVICE: &str = "/etc/quorate/quorate.toml";
+const SERVICE_CONFIG_FILE: &str = "/etc/quorate/quorate.toml";
 /// The data directory variable and its value in Quorate's container image. That value counts as a
 /// default, not as an explicit choice.
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Sources of a node's configuration, in addition to environment variables.
 #[derive(Args, Clone, Debug, Default)]
-pub(super) struct Place {
+pub(super) struct ConfigSource {
     /// Path of the configuration file [default: none; use environment variables and built-in
     /// defaults]
-    #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = given::path, conflicts_with = "dev")]
+    #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = value_parsers::path, conflicts_with = "dev")]
     config: Option<PathBuf>,
     /// Use development mode: a node that is reachable only from this machine
     #[arg(long)]
@@ -48,26 +48,26 @@ pub(super) struct Place {
 }
 
 /// Fully resolved configuration of a node.
-pub(super) struct Settled {
+pub(super) struct ResolvedConfig {
     pub(super) config: Config,
-    pub(super) drawn: Option<Kept>,
-    pub(super) beginning: Beginning,
+    pub(super) generated: Option<GeneratedSettings>,
+    pub(super) bootstrap: InitialResources,
     /// Mode of a node that runs without a configuration file, or `None` if it has a file.
-    pub(super) fileless: Option<Fileless>,
+    pub(super) fileless: Option<FilelessMode>,
 }
 
-impl Settled {
+impl ResolvedConfig {
     /// Returns whether the cluster secret was just generated, which means that no node has run in
     /// this data directory.
     fn is_new(&self) -> bool {
-        self.drawn.as_ref().is_some_and(Kept::has_secret)
+        self.generated.as_ref().is_some_and(GeneratedSettings::has_secret)
     }
 
     /// Returns the shell exports that a client needs to use this node.
     ///
     /// # Errors
     /// Returns an error if the node has never been started.
-    pub(super) fn shell_lines(&self) -> anyhow::Result<String> {
+    pub(super) fn shell_exports(&self) -> anyhow::Result<String> {
         if self.is_new() {
             bail!(
                 "no node has been started in '{}' yet; run 'quorate server', or select another \
@@ -75,24 +75,24 @@ impl Settled {
                 self.config.node.data_dir.display()
             );
         }
-        Ok(shell_lines(&self.config, self.beginning.root.as_ref()))
+        Ok(shell_exports(&self.config, self.bootstrap.root.as_ref()))
     }
 }
 
-impl Place {
+impl ConfigSource {
     /// Creates a source that reads the configuration from `file`.
-    pub(super) fn of_file(file: PathBuf) -> Self {
+    pub(super) fn from_file(file: PathBuf) -> Self {
         Self { config: Some(file), ..Self::default() }
     }
 
     /// Sets the data directory from the positional argument.
-    pub(super) fn with_data(mut self, folder: PathBuf) -> Self {
-        self.positional = Some(folder);
+    pub(super) fn with_data(mut self, directory: PathBuf) -> Self {
+        self.positional = Some(directory);
         self
     }
 
     /// Overrides the value of an environment variable.
-    pub(super) fn with(mut self, variable: &str, value: &str) -> Self {
+    pub(super) fn with_variable(mut self, variable: &str, value: &str) -> Self {
         self.said.push((variable.to_owned(), value.to_owned()));
         self
     }
@@ -102,21 +102,22 @@ impl Place {
         self.data.is_some()
     }
 
-    fn fileless(&self) -> Option<Fileless> {
-        let fileless = if self.dev { Fileless::Dev } else { Fileless::Server };
+    fn fileless(&self) -> Option<FilelessMode> {
+        let fileless = if self.dev { FilelessMode::Dev } else { FilelessMode::Server };
         self.config.is_none().then_some(fileless)
     }
 
     /// Returns the local node's configuration, as far as the current user can read it. The
     /// configuration file is `QUORATE_CONFIG` if that is set, and otherwise the file of the system
     /// service if it is readable.
-    pub(super) fn of_variables() -> Config {
-        let of_service = || Some(PathBuf::from(SERVICE)).filter(|file| File::open(file).is_ok());
-        let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(of_service);
-        let place = Self { config, ..Self::default() };
-        let started = place.settle().ok().filter(|node| !node.is_new());
+    pub(super) fn local_config() -> Config {
+        let service_file =
+            || Some(PathBuf::from(SERVICE_CONFIG_FILE)).filter(|file| File::open(file).is_ok());
+        let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(service_file);
+        let source = Self { config, ..Self::default() };
+        let started = source.resolve().ok().filter(|node| !node.is_new());
         let config = started.map(|node| node.config);
-        config.or_else(|| place.read(std::env::vars_os()).ok()).unwrap_or_default()
+        config.or_else(|| source.read(std::env::vars_os()).ok()).unwrap_or_default()
     }
 
     /// Reads the configuration from flags, variables and the file, and applies defaults for the
@@ -129,7 +130,7 @@ impl Place {
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Config> {
         let home = std::env::home_dir();
-        let starter = Starter { is_root: geteuid().is_root(), home: home.as_deref() };
+        let starter = StartingUser { is_root: geteuid().is_root(), home: home.as_deref() };
         let environment: Vec<_> = overrides(environment)?.collect();
         let minio = MinioVariables::new(environment.iter().cloned());
         let choice = self.directory_choice(&environment);
@@ -138,8 +139,8 @@ impl Place {
             None => Config::load(self.config.as_deref(), variables)?,
             Some(fileless) => Config::without_file(fileless, starter, variables)?,
         };
-        let given = self.data.as_ref().or(self.positional.as_ref());
-        config.node.data_dir = minio.data_dir(given.unwrap_or(&config.node.data_dir), choice)?;
+        let data_dir = self.data.as_ref().or(self.positional.as_ref());
+        config.node.data_dir = minio.data_dir(data_dir.unwrap_or(&config.node.data_dir), choice)?;
         Ok(config)
     }
 
@@ -154,17 +155,17 @@ impl Place {
         }
     }
 
-    /// Resolves the configuration like [`settle`](Self::settle), and also applies the MinIO
+    /// Resolves the configuration like [`settle`](Self::resolve), and also applies the MinIO
     /// variables that matter only at startup.
     ///
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
-    pub(super) fn settle_for_start(&self) -> anyhow::Result<Settled> {
+    pub(super) fn resolve_for_start(&self) -> anyhow::Result<ResolvedConfig> {
         let minio = MinioVariables::new(overrides(std::env::vars_os())?);
         minio.check()?;
-        let mut settled = self.settle()?;
-        settled.beginning.encrypts_all = minio.encrypts_all()?;
-        Ok(settled)
+        let mut resolved = self.resolve()?;
+        resolved.bootstrap.encrypts_all = minio.encrypts_all()?;
+        Ok(resolved)
     }
 
     /// Resolves the full configuration, including the values that the node has saved or generates
@@ -172,46 +173,47 @@ impl Place {
     ///
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
-    pub(super) fn settle(&self) -> anyhow::Result<Settled> {
+    pub(super) fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
         let config = self.read(std::env::vars_os())?;
-        let mut beginning = Beginning::read(overrides(std::env::vars_os())?)?;
-        let machine = uname().nodename().to_string_lossy().into_owned();
-        let Completed { config, drawn, root } = config.complete(&machine, &OsEntropy::new())?;
+        let mut bootstrap = InitialResources::read(overrides(std::env::vars_os())?)?;
+        let hostname = uname().nodename().to_string_lossy().into_owned();
+        let CompletedConfig { config, drawn: generated, root } =
+            config.complete(&hostname, &OsEntropy::new())?;
         config.check()?;
         let fileless = self.fileless();
-        if beginning.root.is_none() && (fileless.is_some() || !beginning.buckets.is_empty()) {
-            beginning.root = root;
+        if bootstrap.root.is_none() && (fileless.is_some() || !bootstrap.buckets.is_empty()) {
+            bootstrap.root = root;
         }
-        Ok(Settled { config, drawn, beginning, fileless })
+        Ok(ResolvedConfig { config, generated, bootstrap, fileless })
     }
 }
 
 /// Returns the data directory among the positional arguments, if there is one. Rejects MinIO's
 /// syntax for multiple drives or servers with an explanation.
-pub(super) fn one_folder(folders: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
-    let is_many = |folder: &&PathBuf| {
-        let text = folder.to_string_lossy();
+pub(super) fn single_data_dir(directories: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
+    let is_many = |directory: &&PathBuf| {
+        let text = directory.to_string_lossy();
         text.contains("...") || text.contains("://")
     };
-    if folders.len() > 1 || folders.iter().any(|folder| is_many(&folder)) {
+    if directories.len() > 1 || directories.iter().any(|directory| is_many(&directory)) {
         bail!(
             "a node accepts only one data directory; run a separate node for each directory. Set \
              QUORATE_CLUSTER__PEERS so that the nodes find each other, and \
              QUORATE_CLUSTER__EXPECT so that they initialize a cluster (see {MIGRATION_GUIDE})"
         );
     }
-    Ok(folders.first().map(PathBuf::as_path))
+    Ok(directories.first().map(PathBuf::as_path))
 }
 
 /// Returns the shell exports that point clients at a node.
-pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> String {
+pub(super) fn shell_exports(config: &Config, root: Option<&RootCredential>) -> String {
     let token = config.admin.token.as_ref().map(Secret::reveal).unwrap_or_default();
     let credential = match root {
         None => "# To create an S3 credential, run: quorate key create NAME\n".to_owned(),
         Some(root) => format!(
             "export AWS_ACCESS_KEY_ID={}\nexport AWS_SECRET_ACCESS_KEY={}\n",
-            quoted(&root.access_key_id),
-            quoted(root.secret_access_key.reveal())
+            shell_quote(&root.access_key_id),
+            shell_quote(root.secret_access_key.reveal())
         ),
     };
     format!(
@@ -221,7 +223,7 @@ pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> Str
         s3 = local_url(config.s3.listen),
         region = config.s3.region.as_deref().unwrap_or("us-east-1"),
         admin = local_url(config.admin.listen),
-        token = quoted(token),
+        token = shell_quote(token),
         kv = local_url(config.kv.listen),
     )
 }
@@ -235,7 +237,7 @@ pub(super) fn local_url(address: std::net::SocketAddr) -> String {
 }
 
 /// Quotes `text` as a single shell word.
-fn quoted(text: &str) -> String {
+fn shell_quote(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./+@%".contains(c);
     match !text.is_empty() && text.chars().all(is_plain) {
         true => text.to_owned(),
@@ -247,29 +249,29 @@ fn quoted(text: &str) -> String {
 mod tests {
     use std::path::PathBuf;
 
-    use super::{local_url, one_folder, quoted};
+    use super::{local_url, shell_quote, single_data_dir};
 
     #[test]
-    fn a_secret_is_one_word_of_a_shell_whatever_is_in_it() {
-        assert_eq!(quoted("abc+/123"), "abc+/123");
-        assert_eq!(quoted("a b;$(x)'"), r"'a b;$(x)'\'''");
-        assert_eq!(quoted(""), "''");
+    fn any_secret_is_quoted_as_one_shell_word() {
+        assert_eq!(shell_quote("abc+/123"), "abc+/123");
+        assert_eq!(shell_quote("a b;$(x)'"), r"'a b;$(x)'\'''");
+        assert_eq!(shell_quote(""), "''");
     }
 
     #[test]
-    fn what_listens_everywhere_is_reached_on_this_machine() {
+    fn wildcard_address_maps_to_loopback() {
         assert_eq!(local_url("0.0.0.0:9000".parse().unwrap()), "http://127.0.0.1:9000");
         assert_eq!(local_url("[::]:9000".parse().unwrap()), "http://127.0.0.1:9000");
         assert_eq!(local_url("192.0.2.1:80".parse().unwrap()), "http://192.0.2.1:80");
     }
 
     #[test]
-    fn the_folders_of_a_minio_with_several_are_refused() {
-        let folders = |names: &[&str]| names.iter().map(PathBuf::from).collect::<Vec<_>>();
+    fn minio_multi_drive_arguments_are_rejected() {
+        let directories = |names: &[&str]| names.iter().map(PathBuf::from).collect::<Vec<_>>();
 
-        assert!(one_folder(&folders(&["/data"])).unwrap().is_some());
+        assert!(single_data_dir(&directories(&["/data"])).unwrap().is_some());
         for names in [&["/a", "/b"][..], &["/data{1...4}"], &["http://minio{1...4}/data"]] {
-            assert!(one_folder(&folders(names)).is_err(), "{names:?}");
+            assert!(single_data_dir(&directories(names)).is_err(), "{names:?}");
         }
     }
 }

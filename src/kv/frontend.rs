@@ -22,13 +22,13 @@ use crate::replication::Outcome;
 use super::admission::Admission;
 use super::auth::authenticate;
 use super::error::{Kind, KvError};
-use super::reply::{self, Reply};
+use super::response::{self, KvResponse};
 use super::route::{Operation, Route, route};
 use super::value::Target;
 use super::{metrics, openapi, request, scan, value};
 
 /// The time limit for receiving a request body.
-const BODY_TIME_MAX: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings and injected dependencies of the frontend.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub struct KvConfig {
 
 /// The request handler of the key-value API. Clones are cheap and share their state.
 #[derive(Clone)]
-pub struct KvFront {
+pub struct KvFrontend {
     shared: Arc<Shared>,
 }
 
@@ -60,7 +60,7 @@ struct Shared {
 }
 
 /// An authenticated and authorized request.
-struct Admitted {
+struct AuthorizedRequest {
     route: Route,
     head: RequestParts,
     bucket: Arc<BucketRecord>,
@@ -68,7 +68,7 @@ struct Admitted {
     payload: Payload,
 }
 
-impl KvFront {
+impl KvFrontend {
     /// Creates a frontend that serves values from `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
@@ -89,25 +89,28 @@ impl KvFront {
         let request = request.map(Body::new);
         let id = format!("{:016x}", self.shared.entropy.next_u64());
         let span = tracing::debug_span!("kv", request_id = %id);
-        Box::pin(self.answer(request, id).instrument(span)).await
+        Box::pin(self.respond(request, id).instrument(span)).await
     }
 
-    async fn answer(&self, request: http::Request<Body>, id: String) -> Reply {
+    async fn respond(&self, request: http::Request<Body>, id: String) -> KvResponse {
         let started = self.shared.clock.monotonic();
         let method = request.method().clone();
         let (name, result) = self.serve(request).await;
-        let mut reply = result.unwrap_or_else(|error| reply::error(&error, &method, &id));
+        let mut reply = result.unwrap_or_else(|error| response::error(&error, &method, &id));
         if method == Method::HEAD {
             reply = without_body(reply);
         }
-        reply::set(&mut reply, "x-request-id", &id);
+        response::set_header(&mut reply, "x-request-id", &id);
         // Caches may store responses that lack this header, and browsers store a 300 indefinitely.
-        reply::set(&mut reply, "cache-control", "no-store");
-        record(name, reply.status(), self.shared.clock.monotonic().since(started));
+        response::set_header(&mut reply, "cache-control", "no-store");
+        record_metrics(name, reply.status(), self.shared.clock.monotonic().since(started));
         reply
     }
 
-    async fn serve(&self, request: http::Request<Body>) -> (&'static str, Result<Reply, KvError>) {
+    async fn serve(
+        &self,
+        request: http::Request<Body>,
+    ) -> (&'static str, Result<KvResponse, KvError>) {
         let caller = request.extensions().get::<Caller>().copied();
         let (parts, body) = request.into_parts();
         let is_bucket = |name: &str| self.shared.catalog.directory().bucket(name).is_some();
@@ -123,19 +126,19 @@ impl KvFront {
         if operation == Operation::Document {
             return (operation.name(), Ok(openapi::document()));
         }
-        match self.admit(route, head, caller) {
+        match self.authorize(route, head, caller) {
             Ok(admitted) => (operation.name(), self.run(admitted, body).await),
             Err(error) => ("refused", Err(error)),
         }
     }
 
     /// Runs all checks that must pass before the body is polled.
-    fn admit(
+    fn authorize(
         &self,
         route: Route,
         head: RequestParts,
         caller: Option<Caller>,
-    ) -> Result<Admitted, KvError> {
+    ) -> Result<AuthorizedRequest, KvError> {
         let shared = &self.shared;
         if let Some(reason) = shared.catalog.directory().unready() {
             // The registry is not up to date, so an unknown bucket or credential must not be
@@ -150,16 +153,17 @@ impl KvFront {
             request::check_host(&head)?;
         }
         let now = dates::seconds(shared.clock.wall());
-        let parties = (shared.catalog.directory(), &shared.signatures);
-        let Authenticated { credential, payload } = authenticate(parties, &head, now, caller)?;
+        let verifiers = (shared.catalog.directory(), &shared.signatures);
+        let Authenticated { credential, payload } = authenticate(verifiers, &head, now, caller)?;
         request::check(route.operation, &head)?;
         let right = route.operation.right();
-        let bucket = allowed(shared.catalog.directory(), &credential, &route.bucket, right)?;
-        Ok(Admitted { route, head, bucket, credential, payload })
+        let bucket =
+            authorize_bucket(shared.catalog.directory(), &credential, &route.bucket, right)?;
+        Ok(AuthorizedRequest { route, head, bucket, credential, payload })
     }
 
-    async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, KvError> {
-        let Admitted { route, head, bucket, credential, payload } = admitted;
+    async fn run(&self, request: AuthorizedRequest, body: Body) -> Result<KvResponse, KvError> {
+        let AuthorizedRequest { route, head, bucket, credential, payload } = request;
         let catalog = &self.shared.catalog;
         let level = request::level(&head, &bucket)?;
         if route.operation == Operation::Scan {
@@ -174,7 +178,7 @@ impl KvFront {
                 let value = self.body(&head, body, &payload).await?;
                 // Take the permit only after the body has arrived, so that a slow sender cannot
                 // block object uploads.
-                let _place = catalog.kv().reserve_body()?;
+                let _permit = catalog.kv().reserve_body()?;
                 value::put(&target, base, value).await
             }
             Operation::Delete => value::delete(&target, base).await,
@@ -189,7 +193,7 @@ impl KvFront {
         body: Body,
         payload: &Payload,
     ) -> Result<Bytes, KvError> {
-        let most = KV_VALUE_MAX.as_usize();
+        let max_len = KV_VALUE_MAX.as_usize();
         let too_large = || {
             let message = format!(
                 "the value exceeds the limit of {KV_VALUE_MAX}; store larger data as an object \
@@ -202,12 +206,13 @@ impl KvFront {
                 "aws-chunked bodies are not supported; send the value as a plain request body";
             return Err(KvError::new(Kind::NotImplemented, message));
         }
-        let announced = head.header("content-length").and_then(|text| text.parse::<u64>().ok());
-        if announced.is_some_and(|length| length > most as u64) {
+        let content_length =
+            head.header("content-length").and_then(|text| text.parse::<u64>().ok());
+        if content_length.is_some_and(|length| length > max_len as u64) {
             return Err(too_large());
         }
-        let deadline = deadline_in(&*self.shared.clock, BODY_TIME_MAX);
-        let read = timeout_at(&*self.shared.clock, deadline, Limited::new(body, most).collect());
+        let deadline = deadline_in(&*self.shared.clock, BODY_TIMEOUT);
+        let read = timeout_at(&*self.shared.clock, deadline, Limited::new(body, max_len).collect());
         let value = match read.await {
             None => {
                 let message = "timed out while reading the request body";
@@ -234,13 +239,13 @@ impl KvFront {
 
 /// Returns the bucket if the caller owns it or was granted `right` by the operator. Bucket policies
 /// and ACLs apply only to S3 objects and grant no access to this API.
-fn allowed(
-    directory: &Registry,
+fn authorize_bucket(
+    registry: &Registry,
     caller: &Credential,
     name: &str,
     right: Right,
 ) -> Result<Arc<BucketRecord>, KvError> {
-    let bucket = directory.bucket(name).ok_or(CatalogError::NoSuchBucket)?;
+    let bucket = registry.bucket(name).ok_or(CatalogError::NoSuchBucket)?;
     if bucket.lets(&caller.owner, right) {
         return Ok(bucket);
     }
@@ -251,17 +256,17 @@ fn allowed(
 
 /// Removes the body for a HEAD request, and sets `content-length` to the length of the removed
 /// body.
-fn without_body(reply: Reply) -> Reply {
+fn without_body(reply: KvResponse) -> KvResponse {
     let length = http_body::Body::size_hint(reply.body()).exact();
     let (parts, _) = reply.into_parts();
     let mut reply = Response::from_parts(parts, Body::empty());
     if let Some(length) = length.filter(|length| *length > 0) {
-        reply::set(&mut reply, "content-length", &length.to_string());
+        response::set_header(&mut reply, "content-length", &length.to_string());
     }
     reply
 }
 
-fn record(operation: &'static str, status: StatusCode, time: Duration) {
+fn record_metrics(operation: &'static str, status: StatusCode, time: Duration) {
     let class = match status.as_u16() / 100 {
         2 => "2xx",
         3 => "3xx",

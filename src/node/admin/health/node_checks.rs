@@ -1,7 +1,7 @@
 //! Health findings about individual nodes: clocks, certificates, identities, rebuilds and storage
 //! classes.
 
-use crate::admin::{DiskState, Finding, NodeStatus, Rebuilt};
+use crate::admin::{DiskState, Finding, NodeStatus, RebuildProgress};
 use crate::catalog::ClassFault;
 use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict};
 use crate::node::admin::status::name_of;
@@ -13,36 +13,37 @@ use super::codes::HealthCode;
 use super::disks;
 
 /// Returns the rebuild progress that `peer` publishes, or `None` if it is not being rebuilt.
-pub(in crate::node) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
+pub(in crate::node) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgress> {
     let (done, total) = peer.facts.get(facts::REBUILDING)?.split_once('/')?;
-    Some(Rebuilt { done: done.parse().ok()?, total: total.parse().ok()? })
+    Some(RebuildProgress { done: done.parse().ok()?, total: total.parse().ok()? })
 }
 
 impl Node {
     /// Collects the findings that do not depend on quorums or on repair: secrets, rebuilds, disks,
     /// clocks, Vault, storage classes, nodes of other clusters and this node's data directory.
-    pub(in crate::node) fn membership_findings(
+    pub(in crate::node) fn node_findings(
         &self,
         peers: &[PeerState],
         nodes: &[NodeStatus],
     ) -> Vec<Finding> {
         // A wrong secret comes first, because it causes other findings.
         let mut findings = self.secret_findings();
-        findings.extend(nodes.iter().filter_map(rebuilding));
-        findings.extend(nodes.iter().filter_map(voteless));
+        findings.extend(nodes.iter().filter_map(rebuilding_finding));
+        findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(disks::findings(peers));
-        let is_told = |node: &&NodeStatus| {
-            let is_it = |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
-            node.disk == DiskState::Full && peers.iter().any(is_it)
+        let is_reported_at_capacity = |node: &&NodeStatus| {
+            let is_same_node_at_capacity =
+                |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
+            node.disk == DiskState::Full && peers.iter().any(is_same_node_at_capacity)
         };
         findings.extend(
             nodes
                 .iter()
-                .filter(|node| !is_told(node))
-                .filter_map(|node| disks::finding(node, peers)),
+                .filter(|node| !is_reported_at_capacity(node))
+                .filter_map(|node| disks::disk_state_finding(node, peers)),
         );
         findings.extend(self.clock_findings(nodes));
-        findings.extend(alike_finding(peers));
+        findings.extend(duplicate_node_finding(peers));
         findings.extend(self.certificate_finding());
         findings.extend(vault::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
@@ -80,9 +81,9 @@ impl Node {
         let now = self.seams.clock.monotonic();
         let clocks = &self.membership.memory().clocks;
         let median = clocks.median(now).map_or(0, |(median, _)| median);
-        let wrong = |node: &&NodeStatus| {
-            let lead = node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median));
-            u128::from(lead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()
+        let is_skewed = |node: &&NodeStatus| {
+            let offset = node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median));
+            u128::from(offset.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()
         };
         let skewed = |node: &NodeStatus| {
             let summary = format!(
@@ -98,7 +99,7 @@ impl Node {
             );
             HealthCode::ClockSkew.finding(summary, next)
         };
-        nodes.iter().filter(wrong).map(skewed).collect()
+        nodes.iter().filter(is_skewed).map(skewed).collect()
     }
 }
 
@@ -114,7 +115,7 @@ fn class_finding(fault: &ClassFault) -> Finding {
 }
 
 /// Formats the first three names, followed by the number of omitted names.
-pub(super) fn some_of(names: &[String]) -> String {
+pub(super) fn abbreviated_list(names: &[String]) -> String {
     const SHOWN: usize = 3;
     let shown = names.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(SHOWN) {
@@ -124,7 +125,7 @@ pub(super) fn some_of(names: &[String]) -> String {
 }
 
 /// Returns a finding if two running nodes have the same name or address.
-fn alike_finding(peers: &[PeerState]) -> Option<Finding> {
+fn duplicate_node_finding(peers: &[PeerState]) -> Option<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).cloned().collect::<Vec<_>>();
     find_node_conflict(&up).map(|alike| {
         HealthCode::DuplicateNodes.finding(
@@ -139,7 +140,7 @@ fn alike_finding(peers: &[PeerState]) -> Option<Finding> {
 
 /// Returns a finding for a rebuilt node that cannot vote yet. While the rebuild runs, `REBUILDING`
 /// is reported instead.
-fn voteless(node: &NodeStatus) -> Option<Finding> {
+fn no_vote_finding(node: &NodeStatus) -> Option<Finding> {
     (!node.votes && node.rebuilding.is_none()).then(|| {
         let summary = format!(
             "node {} lost its data directory and cannot vote in Paxos rounds yet, so strong \
@@ -151,8 +152,8 @@ fn voteless(node: &NodeStatus) -> Option<Finding> {
     })
 }
 
-fn rebuilding(node: &NodeStatus) -> Option<Finding> {
-    let Rebuilt { done, total } = node.rebuilding?;
+fn rebuilding_finding(node: &NodeStatus) -> Option<Finding> {
+    let RebuildProgress { done, total } = node.rebuilding?;
     Some(HealthCode::Rebuilding.finding(
         format!(
             "node {} lost its data directory and is being rebuilt ({done} of {total} partitions \

@@ -25,9 +25,9 @@ pub(in crate::s3) const HOLD_HEADER: &str = "x-amz-object-lock-legal-hold";
 /// Returns the locks to bypass for a key or version. Governance retention is bypassed only if the
 /// caller both requests it and has permission.
 pub(super) fn bypass(call: &Call, key: &str, version: Option<VersionId>) -> Bypass {
-    let insists = call.request.header("x-amz-bypass-governance-retention");
-    let insists = insists.is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    if insists && call.access.may_bypass(key, version) {
+    let requested = call.request.header("x-amz-bypass-governance-retention");
+    let requested = requested.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if requested && call.access.may_bypass(key, version) {
         Bypass::Governance
     } else {
         Bypass::Nothing
@@ -39,26 +39,28 @@ pub(super) fn bypass(call: &Call, key: &str, version: Option<VersionId>) -> Bypa
 /// # Errors
 /// Returns `InvalidArgument` if a value is invalid, or if only one of the two retention headers is
 /// present.
-pub(in crate::s3) fn asked(request: &Request) -> Result<ObjectLock, S3Error> {
-    let wrong = |name: &str, value: &str, message| S3Error::argument(name, value, message);
+pub(in crate::s3) fn from_headers(request: &Request) -> Result<ObjectLock, S3Error> {
+    let invalid = |name: &str, value: &str, message| S3Error::argument(name, value, message);
     let retention = match (request.header(MODE), request.header(UNTIL)) {
         (None, None) => None,
         (Some(mode), Some(until)) => {
-            let unknown = || wrong(MODE, mode, "Unknown wormMode directive.");
-            let no_date =
-                || wrong(UNTIL, until, "The retain until date must be provided in ISO 8601 format");
+            let unknown = || invalid(MODE, mode, "Unknown wormMode directive.");
+            let invalid_date = || {
+                invalid(UNTIL, until, "The retain until date must be provided in ISO 8601 format")
+            };
             let mode = parse_mode(mode).ok_or_else(unknown)?;
-            Some(Retention { mode, until: parse_date(until).ok_or_else(no_date)? })
+            Some(Retention { mode, until: parse_date(until).ok_or_else(invalid_date)? })
         }
         (Some(_), None) | (None, Some(_)) => {
             let message = "x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must \
                            both be supplied";
-            return Err(wrong(MODE, "", message));
+            return Err(invalid(MODE, "", message));
         }
     };
     let hold = request.header(HOLD_HEADER).map(|value| {
-        parse_hold(value)
-            .ok_or_else(|| wrong(HOLD_HEADER, value, "Legal Hold must be either of 'ON' or 'OFF'"))
+        parse_hold(value).ok_or_else(|| {
+            invalid(HOLD_HEADER, value, "Legal Hold must be either of 'ON' or 'OFF'")
+        })
     });
     Ok(ObjectLock { retention, hold: hold.transpose()? })
 }
@@ -103,16 +105,16 @@ pub(super) fn check_date(retention: Retention, now: UnixMillis) -> Result<(), S3
 
 /// Adds the lock headers of an object to `reply`. Each requires its own permission, which
 /// permission to read the object does not imply.
-pub(super) fn tell(reply: &mut Reply, head: &ObjectRecord, permit: &Permit) {
-    let may = |action| permit.also(action, &head.settings).is_ok();
-    if let Some(retention) = head.lock.retention
-        && may(Action::GetObjectRetention)
+pub(super) fn add_headers(reply: &mut Reply, record: &ObjectRecord, permit: &Permit) {
+    let is_allowed = |action| permit.check_action(action, &record.settings).is_ok();
+    if let Some(retention) = record.lock.retention
+        && is_allowed(Action::GetObjectRetention)
     {
         reply::set(reply, MODE, mode_name(retention.mode));
         reply::set(reply, UNTIL, &dates::iso(retention.until));
     }
-    if let Some(hold) = head.lock.hold
-        && may(Action::GetObjectLegalHold)
+    if let Some(hold) = record.lock.hold
+        && is_allowed(Action::GetObjectLegalHold)
     {
         reply::set(reply, HOLD_HEADER, hold_name(hold));
     }

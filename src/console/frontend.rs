@@ -16,18 +16,18 @@ use tower::ServiceExt as _;
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
 
-use super::refusal::Refusal;
-use super::relay::Api;
-use super::sessions::{Fingerprint, Holder, Sessions};
-use super::{assets, buckets, links, relay};
+use super::error::ConsoleError;
+use super::proxy::Api;
+use super::sessions::{Principal, SecretHash, Sessions};
+use super::{assets, buckets, links, proxy};
 
 /// Base path of the application.
-const HOME: &str = "/console/";
+const BASE_PATH: &str = "/console/";
 /// Maximum size of a request body that the console parses itself, in bytes.
-const DOCUMENT_BYTES_MAX: usize = 16 << 10;
+const BODY_BYTES_MAX: usize = 16 << 10;
 /// Default Content Security Policy. It prevents a browser from running anything in a response that
 /// is not a console asset.
-const INERT: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
+const DEFAULT_CSP: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 
 /// The ports on which the node serves the S3 API.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -59,7 +59,7 @@ pub struct ConsoleConfig {
 }
 
 /// State shared by all request handlers.
-pub(super) struct Shared {
+pub(super) struct ConsoleState {
     pub(super) config: ConsoleConfig,
     sessions: Sessions,
 }
@@ -73,23 +73,23 @@ impl Console {
     #[must_use]
     pub fn new(config: ConsoleConfig) -> Self {
         let routes = Router::new()
-            .route("/", get(|| async { Redirect::temporary(HOME) }))
-            .route("/console", get(|| async { Redirect::temporary(HOME) }))
-            .route(HOME, get(assets::serve))
+            .route("/", get(|| async { Redirect::temporary(BASE_PATH) }))
+            .route("/console", get(|| async { Redirect::temporary(BASE_PATH) }))
+            .route(BASE_PATH, get(assets::serve))
             .route("/console/{file}", get(assets::serve))
             .route("/console/api/session", post(sign_in).get(describe).delete(sign_out))
-            .route("/console/api/buckets", get(buckets::all))
-            .route("/console/api/buckets/{name}", get(buckets::one))
-            .route("/console/api/links", post(links::make))
-            .route("/console/admin/{*path}", any(relay::to_admin))
-            .route("/console/s3/{*path}", any(relay::to_s3))
-            .route("/console/download/{*path}", get(relay::download))
-            .fallback(
-                |request: Request| async move { Refusal::NoPath(request.uri().path().into()) },
-            )
-            .layer(DefaultBodyLimit::max(DOCUMENT_BYTES_MAX))
-            .layer(map_response(guard));
-        Self(routes.with_state(Arc::new(Shared { config, sessions: Sessions::default() })))
+            .route("/console/api/buckets", get(buckets::list_buckets))
+            .route("/console/api/buckets/{name}", get(buckets::get_bucket))
+            .route("/console/api/links", post(links::create_link))
+            .route("/console/admin/{*path}", any(proxy::to_admin))
+            .route("/console/s3/{*path}", any(proxy::to_s3))
+            .route("/console/download/{*path}", get(proxy::download))
+            .fallback(|request: Request| async move {
+                ConsoleError::PathNotFound(request.uri().path().into())
+            })
+            .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+            .layer(map_response(add_security_headers));
+        Self(routes.with_state(Arc::new(ConsoleState { config, sessions: Sessions::default() })))
     }
 
     /// Returns whether a request on the admin port belongs to the console: it has a console path,
@@ -101,7 +101,7 @@ impl Console {
         let is_visit = request.method() == Method::GET
             && path == "/"
             && accepted.is_some_and(|kinds| kinds.contains("text/html"));
-        is_visit || path == "/console" || path.starts_with(HOME)
+        is_visit || path == "/console" || path.starts_with(BASE_PATH)
     }
 
     /// Handles one request. Errors are returned as HTTP responses.
@@ -112,52 +112,55 @@ impl Console {
 
 /// Adds headers that prevent execution, caching and framing, unless the response already sets them,
 /// as console assets do.
-async fn guard(mut answer: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     for (name, value) in [
-        ("content-security-policy", INERT),
+        ("content-security-policy", DEFAULT_CSP),
         ("cache-control", "no-store"),
         ("x-content-type-options", "nosniff"),
         ("referrer-policy", "no-referrer"),
     ] {
-        answer.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
-    answer
+    response
 }
 
 fn token(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
 }
 
-impl FromRequestParts<Arc<Shared>> for Holder {
-    type Rejection = Refusal;
+impl FromRequestParts<Arc<ConsoleState>> for Principal {
+    type Rejection = ConsoleError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refusal> {
-        let token = token(&parts.headers).ok_or(Refusal::NoSession)?;
-        let holder = shared.sessions.holder(token, shared.config.clock.monotonic());
-        let holder = holder.ok_or(Refusal::NoSession)?;
-        if let Self::Owner(credential) = &holder {
-            shared.check_ready()?;
-            let current = shared.config.catalog.directory().credential(&credential.access_key_id);
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Arc<ConsoleState>,
+    ) -> Result<Self, ConsoleError> {
+        let token = token(&parts.headers).ok_or(ConsoleError::NoSession)?;
+        let principal = state.sessions.principal(token, state.config.clock.monotonic());
+        let principal = principal.ok_or(ConsoleError::NoSession)?;
+        if let Self::Owner(credential) = &principal {
+            state.check_ready()?;
+            let current = state.config.catalog.directory().credential(&credential.access_key_id);
             if current.as_ref() != Some(credential) {
-                shared.sessions.end(token);
-                return Err(Refusal::NoSession);
+                state.sessions.remove(token);
+                return Err(ConsoleError::NoSession);
             }
         }
-        Ok(holder)
+        Ok(principal)
     }
 }
 
 /// Body of a sign-in request.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Claim {
+enum SignInRequest {
     Operator { token: String },
     Owner { access_key_id: String, secret_access_key: String },
 }
 
 /// Session information returned to the application.
 #[derive(Serialize)]
-struct Description {
+struct SessionInfo {
     /// The session token, which is returned only at sign-in.
     #[serde(skip_serializing_if = "Option::is_none")]
     session: Option<String>,
@@ -168,72 +171,76 @@ struct Description {
     s3_ports: S3Ports,
 }
 
-impl Shared {
+impl ConsoleState {
     /// Returns an error while this node's registry of buckets and credentials is not ready for
     /// authorization decisions.
-    pub(super) fn check_ready(&self) -> Result<(), Refusal> {
+    pub(super) fn check_ready(&self) -> Result<(), ConsoleError> {
         let reason = self.config.catalog.directory().unready();
-        reason.map_or(Ok(()), |reason| Err(Refusal::Unavailable(reason)))
+        reason.map_or(Ok(()), |reason| Err(ConsoleError::Unavailable(reason)))
     }
 
-    fn verify(&self, claim: &Claim) -> Result<Holder, Refusal> {
-        let are_same =
-            |one: &str, other: &str| Fingerprint::of(one).matches(Fingerprint::of(other));
-        match claim {
-            Claim::Operator { token } if are_same(token, &self.config.admin_token) => {
-                Ok(Holder::Operator)
+    fn verify(&self, request: &SignInRequest) -> Result<Principal, ConsoleError> {
+        let secrets_match =
+            |one: &str, other: &str| SecretHash::of(one).matches(SecretHash::of(other));
+        match request {
+            SignInRequest::Operator { token } if secrets_match(token, &self.config.admin_token) => {
+                Ok(Principal::Operator)
             }
-            Claim::Operator { .. } => Err(Refusal::WrongToken),
-            Claim::Owner { access_key_id, secret_access_key } => {
+            SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
+            SignInRequest::Owner { access_key_id, secret_access_key } => {
                 self.check_ready()?;
-                let known = self.config.catalog.directory().credential(access_key_id);
-                let proven = known.filter(|it| are_same(secret_access_key, &it.secret_access_key));
-                proven.map(Holder::Owner).ok_or(Refusal::WrongCredential)
+                let stored = self.config.catalog.directory().credential(access_key_id);
+                let verified =
+                    stored.filter(|it| secrets_match(secret_access_key, &it.secret_access_key));
+                verified.map(Principal::Owner).ok_or(ConsoleError::WrongCredential)
             }
         }
     }
 
-    fn description(&self, holder: &Holder) -> Description {
-        let name = match holder {
-            Holder::Operator => None,
-            Holder::Owner(credential) => Some(credential.name.clone()),
+    fn session_info(&self, principal: &Principal) -> SessionInfo {
+        let name = match principal {
+            Principal::Operator => None,
+            Principal::Owner(credential) => Some(credential.name.clone()),
         };
         let (region, s3_ports) = (self.config.region.clone(), self.config.s3_ports);
-        Description { session: None, is_operator: name.is_none(), name, region, s3_ports }
+        SessionInfo { session: None, is_operator: name.is_none(), name, region, s3_ports }
     }
 }
 
 async fn sign_in(
-    State(shared): State<Arc<Shared>>,
-    claim: Result<Json<Claim>, JsonRejection>,
-) -> Result<Response, Refusal> {
-    let Json(claim) = claim.map_err(|_| {
-        Refusal::Invalid(
+    State(state): State<Arc<ConsoleState>>,
+    request: Result<Json<SignInRequest>, JsonRejection>,
+) -> Result<Response, ConsoleError> {
+    let Json(request) = request.map_err(|_| {
+        ConsoleError::Invalid(
             "invalid sign-in request: send a JSON object with either token, or access_key_id and \
              secret_access_key"
                 .to_owned(),
         )
     })?;
-    let holder = shared.verify(&claim)?;
-    let description = shared.description(&holder);
-    let ConsoleConfig { clock, entropy, .. } = &shared.config;
+    let principal = state.verify(&request)?;
+    let session_info = state.session_info(&principal);
+    let ConsoleConfig { clock, entropy, .. } = &state.config;
     let session =
-        shared.sessions.begin(holder, clock.monotonic(), &**entropy).ok_or_else(|| {
-            Refusal::Unavailable(
+        state.sessions.create(principal, clock.monotonic(), &**entropy).ok_or_else(|| {
+            ConsoleError::Unavailable(
                 "this node has too many console sessions; sign in on another node".to_owned(),
             )
         })?;
-    let description = Description { session: Some(session), ..description };
-    Ok((StatusCode::CREATED, Json(description)).into_response())
+    let session_info = SessionInfo { session: Some(session), ..session_info };
+    Ok((StatusCode::CREATED, Json(session_info)).into_response())
 }
 
-async fn describe(State(shared): State<Arc<Shared>>, holder: Holder) -> Json<Description> {
-    Json(shared.description(&holder))
+async fn describe(
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
+) -> Json<SessionInfo> {
+    Json(state.session_info(&principal))
 }
 
-async fn sign_out(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> StatusCode {
+async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
     if let Some(token) = token(&headers) {
-        shared.sessions.end(token);
+        state.sessions.remove(token);
     }
     StatusCode::NO_CONTENT
 }

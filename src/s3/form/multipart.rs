@@ -16,9 +16,9 @@ enum State {
     Content,
     /// Directly after a delimiter. Two hyphens follow the closing delimiter, and a line break
     /// follows any other.
-    Fence,
+    Delimiter,
     /// Reading the header lines of a part.
-    Head,
+    Headers,
     /// The closing delimiter has been read. Any further data is ignored.
     Done,
 }
@@ -27,18 +27,18 @@ enum State {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// A new part begins.
-    Part(PartHead),
+    Part(PartHeaders),
     /// Data of the current part.
     Data(Bytes),
     /// More input is needed.
-    Hungry,
+    NeedInput,
     /// The last part has ended.
     Done,
 }
 
 /// The `Content-Disposition` parameters of a part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PartHead {
+pub(super) struct PartHeaders {
     /// The name of the form field.
     pub(super) name: String,
     /// The file name, if the part is a file.
@@ -49,12 +49,12 @@ pub(super) struct PartHead {
 pub(crate) struct Decoder {
     /// The delimiter: a line break, two hyphens and the boundary. Its only carriage return is the
     /// first byte, so a failed partial match cannot overlap the start of another match.
-    fence: Bytes,
+    delimiter: Bytes,
     /// The number of delimiter bytes that matched at the end of the previous input.
     matched: usize,
     state: State,
     line: Vec<u8>,
-    head: PartHead,
+    headers: PartHeaders,
 }
 
 impl Decoder {
@@ -64,16 +64,16 @@ impl Decoder {
         let (kind, rest) = content_type.split_once(';')?;
         let mut parameters = parameters(rest).into_iter();
         let (_, boundary) = parameters.find(|(name, _)| name == "boundary")?;
-        let plain = (1..=BOUNDARY_BYTES_MAX).contains(&boundary.len())
+        let is_valid = (1..=BOUNDARY_BYTES_MAX).contains(&boundary.len())
             && boundary.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-        if !kind.trim().eq_ignore_ascii_case("multipart/form-data") || !plain {
+        if !kind.trim().eq_ignore_ascii_case("multipart/form-data") || !is_valid {
             return None;
         }
-        let fence = Bytes::from(format!("\r\n--{boundary}"));
+        let delimiter = Bytes::from(format!("\r\n--{boundary}"));
         // The first delimiter may be at the very start of the body, so treat its line break as
         // already matched.
-        let (matched, line, head) = (2, Vec::new(), PartHead::default());
-        Some(Self { fence, matched, state: State::Preamble, line, head })
+        let (matched, line, headers) = (2, Vec::new(), PartHeaders::default());
+        Some(Self { delimiter, matched, state: State::Preamble, line, headers })
     }
 
     /// Decodes as much as possible from the front of `input`.
@@ -89,16 +89,16 @@ impl Decoder {
                         return Ok(Step::Data(data));
                     }
                     Scanned::Data(_) => {}
-                    Scanned::Hungry => return Ok(Step::Hungry),
-                    Scanned::Fence => self.state = State::Fence,
+                    Scanned::NeedInput => return Ok(Step::NeedInput),
+                    Scanned::Delimiter => self.state = State::Delimiter,
                 },
-                State::Fence | State::Head => {
+                State::Delimiter | State::Headers => {
                     if !self.fill_line(input)? {
-                        return Ok(Step::Hungry);
+                        return Ok(Step::NeedInput);
                     }
                     let line = std::mem::take(&mut self.line);
-                    if let Some(head) = self.take_line(&line)? {
-                        return Ok(Step::Part(head));
+                    if let Some(headers) = self.parse_line(&line)? {
+                        return Ok(Step::Part(headers));
                     }
                 }
             }
@@ -107,41 +107,41 @@ impl Decoder {
 
     fn scan(&mut self, input: &mut Bytes) -> Scanned {
         if self.matched > 0 {
-            return self.go_on_matching(input);
+            return self.continue_match(input);
         }
         let mut from = 0;
         while let Some(at) = input[from..].iter().position(|byte| *byte == b'\r') {
             let at = from + at;
-            let there = input.len().min(at + self.fence.len()) - at;
-            if input[at..at + there] == self.fence[..there] {
+            let available = input.len().min(at + self.delimiter.len()) - at;
+            if input[at..at + available] == self.delimiter[..available] {
                 if at > 0 {
                     return Scanned::Data(input.split_to(at));
                 }
-                return self.go_on_matching(input);
+                return self.continue_match(input);
             }
             from = at + 1;
         }
         match input.len() {
-            0 => Scanned::Hungry,
+            0 => Scanned::NeedInput,
             length => Scanned::Data(input.split_to(length)),
         }
     }
 
     /// Compares the input with the unmatched rest of the delimiter.
-    fn go_on_matching(&mut self, input: &mut Bytes) -> Scanned {
-        let there = input.len().min(self.fence.len() - self.matched);
-        if input[..there] != self.fence[self.matched..self.matched + there] {
-            let data = self.fence.slice(..self.matched);
+    fn continue_match(&mut self, input: &mut Bytes) -> Scanned {
+        let available = input.len().min(self.delimiter.len() - self.matched);
+        if input[..available] != self.delimiter[self.matched..self.matched + available] {
+            let data = self.delimiter.slice(..self.matched);
             self.matched = 0;
             return Scanned::Data(data);
         }
-        input.advance(there);
-        self.matched += there;
-        if self.matched < self.fence.len() {
-            return Scanned::Hungry;
+        input.advance(available);
+        self.matched += available;
+        if self.matched < self.delimiter.len() {
+            return Scanned::NeedInput;
         }
         self.matched = 0;
-        Scanned::Fence
+        Scanned::Delimiter
     }
 
     /// Moves input into `line`. Returns true when `line` holds a complete line without its line
@@ -156,7 +156,7 @@ impl Decoder {
                 return Ok(true);
             }
             self.line.push(byte);
-            if matches!(self.state, State::Fence) && self.line == b"--" {
+            if matches!(self.state, State::Delimiter) && self.line == b"--" {
                 return Ok(true);
             }
             if self.line.len() > LINE_BYTES_MAX {
@@ -167,22 +167,22 @@ impl Decoder {
     }
 
     /// Processes one line. Returns the part's headers when `line` is the empty line that ends them.
-    fn take_line(&mut self, line: &[u8]) -> Result<Option<PartHead>, S3Error> {
-        if matches!(self.state, State::Fence) {
+    fn parse_line(&mut self, line: &[u8]) -> Result<Option<PartHeaders>, S3Error> {
+        if matches!(self.state, State::Delimiter) {
             self.state = match line {
                 b"--" => State::Done,
-                padding if padding.iter().all(u8::is_ascii_whitespace) => State::Head,
+                padding if padding.iter().all(u8::is_ascii_whitespace) => State::Headers,
                 _ => return Err(malformed("unexpected data follows a boundary")),
             };
             return Ok(None);
         }
         if line.is_empty() {
-            let head = std::mem::take(&mut self.head);
-            if head.name.is_empty() {
+            let headers = std::mem::take(&mut self.headers);
+            if headers.name.is_empty() {
                 return Err(malformed("a part has no name"));
             }
             self.state = State::Content;
-            return Ok(Some(head));
+            return Ok(Some(headers));
         }
         let line =
             std::str::from_utf8(line).map_err(|_| malformed("a part header is not valid UTF-8"))?;
@@ -192,8 +192,8 @@ impl Decoder {
             let (_, rest) = value.split_once(';').unwrap_or_default();
             for (name, value) in parameters(rest) {
                 match name.as_str() {
-                    "name" => self.head.name = value,
-                    "filename" => self.head.filename = Some(value),
+                    "name" => self.headers.name = value,
+                    "filename" => self.headers.filename = Some(value),
                     _ => {}
                 }
             }
@@ -204,8 +204,8 @@ impl Decoder {
 
 enum Scanned {
     Data(Bytes),
-    Hungry,
-    Fence,
+    NeedInput,
+    Delimiter,
 }
 
 /// Parses parameters such as `a=b; c="d;e"` into lower-case names and their values.
@@ -248,9 +248,9 @@ fn unquote(text: &str) -> (String, &str) {
     (value, "")
 }
 
-fn malformed(what: &str) -> S3Error {
+fn malformed(reason: &str) -> S3Error {
     let message = Code::MalformedPost.message();
-    S3Error::with(Code::MalformedPost, format!("{message} Reason: {what}."))
+    S3Error::with(Code::MalformedPost, format!("{message} Reason: {reason}."))
 }
 
 #[cfg(test)]
@@ -258,22 +258,22 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::{Decoder, PartHead, Step, parameters};
+    use super::{Decoder, PartHeaders, Step, parameters};
 
-    type Parts = Vec<(PartHead, Vec<u8>)>;
+    type Parts = Vec<(PartHeaders, Vec<u8>)>;
 
     /// Decodes a form that arrives in buffers of `size` bytes. Returns `None` if it is malformed or
     /// truncated.
     fn decode(form: &[u8], size: usize) -> Option<Parts> {
         let mut decoder = Decoder::new("multipart/form-data; boundary=xx").unwrap();
         let mut parts = Parts::new();
-        for piece in form.chunks(size) {
-            let mut piece = Bytes::copy_from_slice(piece);
+        for buffer in form.chunks(size) {
+            let mut buffer = Bytes::copy_from_slice(buffer);
             loop {
-                match decoder.step(&mut piece).ok()? {
-                    Step::Part(head) => parts.push((head, Vec::new())),
+                match decoder.step(&mut buffer).ok()? {
+                    Step::Part(headers) => parts.push((headers, Vec::new())),
                     Step::Data(data) => parts.last_mut()?.1.extend_from_slice(&data),
-                    Step::Hungry => break,
+                    Step::NeedInput => break,
                     Step::Done => return Some(parts),
                 }
             }
@@ -282,23 +282,23 @@ mod tests {
     }
 
     fn field(name: &str, body: &[u8]) -> Vec<u8> {
-        let head = format!("--xx\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
-        [head.as_bytes(), body, b"\r\n"].concat()
+        let headers = format!("--xx\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
+        [headers.as_bytes(), body, b"\r\n"].concat()
     }
 
     #[test]
-    fn names_and_files_are_read_as_browsers_write_them() {
+    fn field_and_file_names_from_browsers_are_parsed() {
         let text = "before\r\n--xx  \r\ncontent-disposition: form-data; name=\"a\";\
                     filename=\"C:\\x\\y \\\"z\\\";.txt\"\r\nContent-Type: text/plain\r\n\r\nb\r\n--xx--";
 
         let parts = decode(text.as_bytes(), 1000).unwrap();
 
         let filename = Some("C:\\x\\y \"z\";.txt".to_owned());
-        assert_eq!(parts, [(PartHead { name: "a".into(), filename }, b"b".to_vec())]);
+        assert_eq!(parts, [(PartHeaders { name: "a".into(), filename }, b"b".to_vec())]);
     }
 
     #[test]
-    fn a_part_without_name_and_text_behind_a_boundary_are_refused() {
+    fn unnamed_parts_and_data_after_a_boundary_are_rejected() {
         for text in ["--xx\r\n\r\na\r\n--xx--", "--xxy\r\n", "--xx\r\nA: b\r\n\r\n"] {
             let mut decoder = Decoder::new("multipart/form-data; boundary=\"xx\"").unwrap();
             assert!(decoder.step(&mut Bytes::from_static(text.as_bytes())).is_err(), "{text}");
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_almost_holds_a_boundary_stays_whole() {
+    fn a_partial_boundary_in_the_data_is_preserved() {
         for body in ["\r\n--x", "\r\r\n--x\r\n--", "\r\n-\r\n--\r\n--x", "\n--xx", "\r"] {
             let form = [field("a", body.as_bytes()), b"--xx--\r\n".to_vec()].concat();
             for size in 1..form.len() {
@@ -323,7 +323,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn however_the_stream_is_cut_the_parts_are_the_same(
+        fn the_result_is_independent_of_buffer_boundaries(
             bodies: Vec<Vec<u8>>, size in 1usize..50,
         ) {
             let mut form = Vec::new();
@@ -339,7 +339,7 @@ mod tests {
         }
 
         #[test]
-        fn a_form_that_breaks_off_is_not_done(body: Vec<u8>, at in any::<proptest::sample::Index>()) {
+        fn a_truncated_form_is_incomplete(body: Vec<u8>, at in any::<proptest::sample::Index>()) {
             let form = [field("a", &body), b"--xx--".to_vec()].concat();
 
             prop_assert!(decode(&form[..at.index(form.len())], 7).is_none());

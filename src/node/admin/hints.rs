@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::admin::{HintsReport, KeptHints};
+use crate::admin::{HintsReport, StoredHints};
 use crate::env::{deadline_in, timeout_at};
 use crate::membership::Liveness;
 use crate::node::start::Node;
 use crate::types::{ByteCount, NodeId, name_of};
 
 /// Timeout for one node's report of its hints.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Queries every node for the hints that it stores, and lists the nodes that did not respond.
@@ -30,35 +30,35 @@ impl Node {
         // unknown.
         let layout = self.membership.holder().current();
         let members = layout.iter().flat_map(|layout| layout.members());
-        let mut keepers: BTreeSet<NodeId> = members.map(|member| member.node).collect();
+        let mut holders: BTreeSet<NodeId> = members.map(|member| member.node).collect();
         // Skip non-members that are down: they may be former identities of nodes that lost their
         // data directories.
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
-        keepers.extend(up.map(|peer| peer.node));
-        let told = join_all(keepers.into_iter().map(|keeper| async move {
+        holders.extend(up.map(|peer| peer.node));
+        let responses = join_all(holders.into_iter().map(|holder| async move {
             let clock = &*self.seams.clock;
-            let asked = self.coordinator.kept_by(keeper);
-            let told = timeout_at(clock, deadline_in(clock, ANSWER_MAX), asked).await;
-            (keeper, told.flatten())
+            let request = self.coordinator.kept_by(holder);
+            let responses = timeout_at(clock, deadline_in(clock, RESPONSE_TIMEOUT), request).await;
+            (holder, responses.flatten())
         }));
-        let (mut hints, mut unheard) = (Vec::new(), Vec::new());
-        for (keeper, owners) in told.await {
-            let Some(owners) = owners else {
-                unheard.push(name(keeper));
+        let (mut hints, mut unresponsive) = (Vec::new(), Vec::new());
+        for (holder, targets) in responses.await {
+            let Some(targets) = targets else {
+                unresponsive.push(name(holder));
                 continue;
             };
-            hints.extend(owners.into_iter().map(|(owner, figures)| KeptHints {
-                kept_by: name(keeper),
-                kept_for: name(owner),
-                liveness: liveness(owner),
-                rows: figures.rows,
-                bytes: ByteCount(figures.bytes),
+            hints.extend(targets.into_iter().map(|(target, stats)| StoredHints {
+                kept_by: name(holder),
+                kept_for: name(target),
+                liveness: liveness(target),
+                rows: stats.rows,
+                bytes: ByteCount(stats.bytes),
                 oldest_seconds:
-                    figures.oldest.map(|oldest| now.saturating_sub(oldest.millis()) / 1000),
-                damaged: figures.damaged,
+                    stats.oldest.map(|oldest| now.saturating_sub(oldest.millis()) / 1000),
+                damaged: stats.damaged,
             }));
         }
         hints.sort_by(|a, b| (&a.kept_for, &a.kept_by).cmp(&(&b.kept_for, &b.kept_by)));
-        HintsReport { hints, unheard }
+        HintsReport { hints, unheard: unresponsive }
     }
 }

@@ -8,7 +8,7 @@
 //! - *The host name changes*, as it does whenever a container is recreated. The node keeps its
 //!   first name.
 //! - *A disk is not mounted.* Completing a configuration writes nothing. The caller invokes
-//!   [`Kept::keep`] only after it has established that the directory belongs to this node.
+//!   [`GeneratedSettings::keep`] only after it has established that the directory belongs to this node.
 
 use std::fs;
 use std::io::{self, Write};
@@ -28,12 +28,12 @@ use super::values::Secret;
 const FILE: &str = "node.toml";
 const TEMPORARY_FILE: &str = "node.toml.new";
 /// The file that earlier releases wrote for `quorate server --dev`.
-const EARLIER_FILE: &str = "dev.toml";
+const LEGACY_FILE: &str = "dev.toml";
 const NAME_MAX: usize = 64;
 
 /// An error in reading, writing or applying the generated settings.
 #[derive(Debug, thiserror::Error)]
-pub enum KeptError {
+pub enum GeneratedSettingsError {
     /// The file cannot be read or written.
     #[error("cannot {action} '{}': {source}", path.display())]
     File {
@@ -84,7 +84,7 @@ pub enum KeptError {
 /// holds secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Kept {
+pub struct GeneratedSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -102,11 +102,11 @@ pub struct Kept {
 }
 
 /// A configuration with all generated and derived values filled in.
-pub struct Completed {
+pub struct CompletedConfig {
     /// The completed configuration.
     pub config: Config,
     /// The generated settings, if they have changed and must be saved.
-    pub drawn: Option<Kept>,
+    pub drawn: Option<GeneratedSettings>,
     /// The root credential to use if none is configured. It is the same on all nodes of a cluster.
     pub root: Option<RootCredential>,
 }
@@ -115,67 +115,78 @@ impl Config {
     /// Fills in the unset values that a node can generate or derive. `machine` is the host name.
     ///
     /// # Errors
-    /// Returns a [`KeptError`] if the data directory conflicts with the configuration or cannot be
+    /// Returns a [`GeneratedSettingsError`] if the data directory conflicts with the configuration or cannot be
     /// read.
     pub fn complete(
         mut self,
         machine: &str,
         entropy: &dyn Entropy,
-    ) -> Result<Completed, KeptError> {
-        let folder = self.node.data_dir.clone();
-        let known = Kept::read(&folder)?;
-        let mut kept = known.clone();
+    ) -> Result<CompletedConfig, GeneratedSettingsError> {
+        let directory = self.node.data_dir.clone();
+        let stored = GeneratedSettings::read(&directory)?;
+        let mut settings = stored.clone();
         if self.node.name.is_empty() {
-            self.node.name = kept.name.get_or_insert_with(|| valid_name(machine)).clone();
+            self.node.name = settings.name.get_or_insert_with(|| valid_name(machine)).clone();
         }
-        let stored_previous = kept.previous_cluster_secret.clone().map(Secret::new);
+        let stored_previous = settings.previous_cluster_secret.clone().map(Secret::new);
         self.cluster.previous_secret = self.cluster.previous_secret.take().or(stored_previous);
-        let is_previous = |own: &str| {
-            self.cluster.previous_secret.as_ref().is_some_and(|it| it.reveal().trim() == own)
+        let is_previous = |stored_secret: &str| {
+            self.cluster
+                .previous_secret
+                .as_ref()
+                .is_some_and(|it| it.reveal().trim() == stored_secret)
         };
-        let secret = match (&self.cluster.secret, &kept.cluster_secret) {
-            (Some(given), Some(own)) if given.reveal().trim() != own && !is_previous(own) => {
-                return Err(KeptError::OtherSecret(folder));
+        let secret = match (&self.cluster.secret, &settings.cluster_secret) {
+            (Some(configured), Some(stored_secret))
+                if configured.reveal().trim() != stored_secret && !is_previous(stored_secret) =>
+            {
+                return Err(GeneratedSettingsError::OtherSecret(directory));
             }
-            (Some(given), _) => Some(given.clone()),
-            (None, Some(own)) if self.cluster.expect <= 1 => Some(Secret::new(own.clone())),
+            (Some(configured), _) => Some(configured.clone()),
+            (None, Some(stored_secret)) if self.cluster.expect <= 1 => {
+                Some(Secret::new(stored_secret.clone()))
+            }
             (None, None) if self.cluster.expect == 1 => {
-                if folder.join(IDENTITY_FILE).exists() {
-                    return Err(KeptError::Foreign(folder));
+                if directory.join(IDENTITY_FILE).exists() {
+                    return Err(GeneratedSettingsError::Foreign(directory));
                 }
-                let drawn = generate_secret(entropy);
-                kept.cluster_secret = Some(drawn.clone());
-                Some(Secret::new(drawn))
+                let generated = generate_secret(entropy);
+                settings.cluster_secret = Some(generated.clone());
+                Some(Secret::new(generated))
             }
             (None, _) => None,
         };
         let keys = secret.as_ref().and_then(|secret| ClusterSecret::parse(secret.reveal()).ok());
         self.cluster.secret = secret;
         if self.admin.token.is_none() {
-            let drawn = keys.as_ref().map(derived_admin_token);
-            self.admin.token = kept.admin_token.clone().or(drawn).map(Secret::new);
+            let generated = keys.as_ref().map(derived_admin_token);
+            self.admin.token = settings.admin_token.clone().or(generated).map(Secret::new);
         }
-        let root = match (&kept.access_key_id, &kept.secret_access_key) {
-            (Some(id), Some(secret)) => Some(RootCredential::own(id, secret)),
+        let root = match (&settings.access_key_id, &settings.secret_access_key) {
+            (Some(id), Some(secret)) => Some(RootCredential::generated(id, secret)),
             _ => keys.map(|keys| RootCredential::derive(&keys)),
         };
-        Ok(Completed { config: self, drawn: (kept != known).then_some(kept), root })
+        Ok(CompletedConfig { config: self, drawn: (settings != stored).then_some(settings), root })
     }
 }
 
-impl Kept {
-    fn read(folder: &Path) -> Result<Self, KeptError> {
-        for name in [FILE, EARLIER_FILE] {
-            let path = folder.join(name);
+impl GeneratedSettings {
+    fn read(directory: &Path) -> Result<Self, GeneratedSettingsError> {
+        for name in [FILE, LEGACY_FILE] {
+            let path = directory.join(name);
             let text = match fs::read_to_string(&path) {
                 Ok(text) => text,
                 // If the data directory is a regular file, the preflight check reports that later.
                 Err(error) if is_absent(&error) => continue,
-                Err(source) => return Err(KeptError::File { action: "read", path, source }),
+                Err(source) => {
+                    return Err(GeneratedSettingsError::File { action: "read", path, source });
+                }
             };
-            let damaged = |error: toml::de::Error| error.message().to_owned();
-            return toml::from_str(&text)
-                .map_err(|error| KeptError::Damaged { path, reason: damaged(error) });
+            let message_of = |error: toml::de::Error| error.message().to_owned();
+            return toml::from_str(&text).map_err(|error| GeneratedSettingsError::Damaged {
+                path,
+                reason: message_of(error),
+            });
         }
         Ok(Self::default())
     }
@@ -186,65 +197,67 @@ impl Kept {
         self.cluster_secret.is_some()
     }
 
-    /// Returns whether `folder` stores `secret` as its current or previous secret.
+    /// Returns whether `directory` stores `secret` as its current or previous secret.
     pub(in crate::node) fn stores(
-        folder: &Path,
+        directory: &Path,
         secret: &ClusterSecret,
-    ) -> Result<bool, KeptError> {
-        let kept = Self::read(folder)?;
-        Ok([kept.cluster_secret, kept.previous_cluster_secret]
+    ) -> Result<bool, GeneratedSettingsError> {
+        let settings = Self::read(directory)?;
+        Ok([settings.cluster_secret, settings.previous_cluster_secret]
             .iter()
             .flatten()
             .any(|text| is_text_of(text, secret)))
     }
 
-    /// Generates a new secret in `folder`, and stores `current` as the previous one.
+    /// Generates a new secret in `directory`, and stores `current` as the previous one.
     pub(in crate::node) fn replace_secret(
-        folder: &Path,
+        directory: &Path,
         current: &ClusterSecret,
         entropy: &dyn Entropy,
-    ) -> Result<(), KeptError> {
-        let mut kept = Self::read(folder)?;
-        if !kept.cluster_secret.as_ref().is_some_and(|text| is_text_of(text, current)) {
-            return Err(KeptError::NotGenerated(folder.join(FILE)));
+    ) -> Result<(), GeneratedSettingsError> {
+        let mut settings = Self::read(directory)?;
+        if !settings.cluster_secret.as_ref().is_some_and(|text| is_text_of(text, current)) {
+            return Err(GeneratedSettingsError::NotGenerated(directory.join(FILE)));
         }
-        kept.previous_cluster_secret = kept.cluster_secret.replace(generate_secret(entropy));
-        kept.keep(folder)
+        settings.previous_cluster_secret =
+            settings.cluster_secret.replace(generate_secret(entropy));
+        settings.keep(directory)
     }
 
-    /// Removes `secret` from `folder`, and returns whether it was stored there.
+    /// Removes `secret` from `directory`, and returns whether it was stored there.
     pub(in crate::node) fn remove_secret(
-        folder: &Path,
+        directory: &Path,
         secret: &ClusterSecret,
-    ) -> Result<bool, KeptError> {
-        let before = Self::read(folder)?;
-        let mut kept = before.clone();
-        for stored in [&mut kept.cluster_secret, &mut kept.previous_cluster_secret] {
+    ) -> Result<bool, GeneratedSettingsError> {
+        let before = Self::read(directory)?;
+        let mut settings = before.clone();
+        for stored in [&mut settings.cluster_secret, &mut settings.previous_cluster_secret] {
             stored.take_if(|text| is_text_of(text, secret));
         }
-        if kept == before {
+        if settings == before {
             return Ok(false);
         }
-        kept.keep(folder).map(|()| true)
+        settings.keep(directory).map(|()| true)
     }
 
-    /// Saves the settings atomically in `folder`. The caller must hold the lock on that directory.
+    /// Saves the settings atomically in `directory`. The caller must hold the lock on that directory.
     ///
     /// # Errors
-    /// Returns [`KeptError::File`] if the file cannot be written.
-    pub fn keep(&self, folder: &Path) -> Result<(), KeptError> {
-        let path = folder.join(FILE);
-        let failed = |source| KeptError::File { action: "write", path: path.clone(), source };
+    /// Returns [`GeneratedSettingsError::File`] if the file cannot be written.
+    pub fn keep(&self, directory: &Path) -> Result<(), GeneratedSettingsError> {
+        let path = directory.join(FILE);
+        let failed =
+            |source| GeneratedSettingsError::File { action: "write", path: path.clone(), source };
         let text = toml::to_string(self)
             .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
-        let temporary = folder.join(TEMPORARY_FILE);
+        let temporary = directory.join(TEMPORARY_FILE);
         let mut options = fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         let written = options.open(&temporary).and_then(|mut file| {
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&temporary, &path)?;
-            fs::File::open(folder)?.sync_all()
+            fs::File::open(directory)?.sync_all()
         });
         written.map_err(failed)
     }
@@ -270,8 +283,8 @@ fn is_absent(error: &io::Error) -> bool {
 
 /// Converts a host name into a valid node name.
 fn valid_name(machine: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
-    let name: String = machine.chars().map(plain).take(NAME_MAX).collect();
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
+    let name: String = machine.chars().map(sanitize).take(NAME_MAX).collect();
     match name.trim_matches(['-', '.']) {
         "" => "node".to_owned(),
         name => name.to_owned(),
@@ -282,25 +295,28 @@ fn valid_name(machine: &str) -> String {
 mod tests {
     use std::path::Path;
 
-    use super::{Completed, EARLIER_FILE, FILE, KeptError, valid_name};
+    use super::{CompletedConfig, FILE, GeneratedSettingsError, LEGACY_FILE, valid_name};
     use crate::env::OsEntropy;
     use crate::node::config::{Config, Secret};
 
-    fn complete(folder: &Path, change: fn(&mut Config)) -> Result<Completed, KeptError> {
+    fn complete(
+        directory: &Path,
+        change: fn(&mut Config),
+    ) -> Result<CompletedConfig, GeneratedSettingsError> {
         let mut config = Config::default();
-        config.node.data_dir = folder.to_owned();
+        config.node.data_dir = directory.to_owned();
         config.cluster.expect = 1;
         change(&mut config);
         config.complete("q1", &OsEntropy::new())
     }
 
     #[test]
-    fn a_node_that_nobody_told_anything_is_complete_and_stays_who_it_is() {
-        let folder = tempfile::tempdir().unwrap();
+    fn generated_settings_are_complete_and_survive_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
 
-        let first = complete(folder.path(), |_| {}).unwrap();
+        let first = complete(directory.path(), |_| {}).unwrap();
         first.config.check().unwrap();
-        first.drawn.unwrap().keep(folder.path()).unwrap();
+        first.drawn.unwrap().keep(directory.path()).unwrap();
         let mut again = Config { node: first.config.node.clone(), ..Config::default() };
         again.node.name = String::new();
         again.cluster.expect = 1;
@@ -314,54 +330,54 @@ mod tests {
     #[test]
     fn all_nodes_of_a_cluster_have_one_root_credential_and_one_admin_token() {
         let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let given = |config: &mut Config| {
+        let configured = |config: &mut Config| {
             config.cluster.expect = 3;
             config.cluster.secret = Some(Secret::new("0123456789abcdef"));
         };
 
-        let one = complete(one.path(), given).unwrap();
-        let other = complete(other.path(), given).unwrap();
+        let one = complete(one.path(), configured).unwrap();
+        let other = complete(other.path(), configured).unwrap();
 
         assert!(one.root.is_some() && one.root == other.root);
         assert_eq!(one.config.admin.token, other.config.admin.token);
     }
 
     #[test]
-    fn nodes_that_expect_others_are_not_given_a_secret_of_their_own() {
-        let folder = tempfile::tempdir().unwrap();
+    fn no_secret_is_generated_for_a_multi_node_cluster() {
+        let directory = tempfile::tempdir().unwrap();
 
-        let completed = complete(folder.path(), |config| config.cluster.expect = 3).unwrap();
+        let completed = complete(directory.path(), |config| config.cluster.expect = 3).unwrap();
 
-        let refused = completed.config.check().unwrap_err().to_string();
-        assert!(refused.contains("all 3 nodes") && refused.contains("QUORATE_CLUSTER__SECRET"));
+        let error = completed.config.check().unwrap_err().to_string();
+        assert!(error.contains("all 3 nodes") && error.contains("QUORATE_CLUSTER__SECRET"));
     }
 
     #[test]
-    fn a_folder_is_not_opened_under_another_secret() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = complete(folder.path(), |_| {}).unwrap();
-        let given = |config: &mut Config| {
+    fn directory_is_not_opened_with_a_different_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = complete(directory.path(), |_| {}).unwrap();
+        let configured = |config: &mut Config| {
             config.cluster.secret = Some(Secret::new("0123456789abcdef"));
         };
-        first.drawn.unwrap().keep(folder.path()).unwrap();
+        first.drawn.unwrap().keep(directory.path()).unwrap();
 
-        let other = complete(folder.path(), given).err().unwrap();
-        std::fs::remove_file(folder.path().join(FILE)).unwrap();
-        std::fs::write(folder.path().join("identity.json"), "{}").unwrap();
-        let unknown = complete(folder.path(), |_| {}).err().unwrap();
+        let other = complete(directory.path(), configured).err().unwrap();
+        std::fs::remove_file(directory.path().join(FILE)).unwrap();
+        std::fs::write(directory.path().join("identity.json"), "{}").unwrap();
+        let unknown = complete(directory.path(), |_| {}).err().unwrap();
 
-        assert!(matches!(other, KeptError::OtherSecret(_)));
-        assert!(matches!(unknown, KeptError::Foreign(_)));
+        assert!(matches!(other, GeneratedSettingsError::OtherSecret(_)));
+        assert!(matches!(unknown, GeneratedSettingsError::Foreign(_)));
     }
 
     #[test]
-    fn what_earlier_releases_drew_for_trying_things_out_holds() {
-        let folder = tempfile::tempdir().unwrap();
+    fn legacy_dev_settings_are_still_used() {
+        let directory = tempfile::tempdir().unwrap();
         let text = "cluster_secret = \"0123456789abcdef\"\nadmin_token = \"fedcba9876543210\"\n\
             access_key_id = \"QK1\"\nsecret_access_key = \"abcdefgh\"\n";
-        std::fs::write(folder.path().join(EARLIER_FILE), text).unwrap();
+        std::fs::write(directory.path().join(LEGACY_FILE), text).unwrap();
 
-        let dev = complete(folder.path(), |config| config.node.name = "dev".to_owned()).unwrap();
+        let dev = complete(directory.path(), |config| config.node.name = "dev".to_owned()).unwrap();
 
         assert!(dev.drawn.is_none());
         assert_eq!(dev.config.cluster.secret.unwrap().reveal(), "0123456789abcdef");
@@ -371,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_gives_a_node_a_valid_name() {
+    fn host_name_is_converted_to_a_valid_node_name() {
         for (machine, name) in [
             ("4f1d2c3b4a59", "4f1d2c3b4a59"),
             ("ada's laptop", "ada-s-laptop"),

@@ -16,15 +16,15 @@ use crate::http::Caller as Peer;
 use crate::registry::settings::Right;
 use crate::replication::{Level, Outcome};
 
+use super::access::attributes::RequestAttributes;
 use super::access::authorize::authorize;
 use super::access::caller::Caller;
-use super::access::circumstances::Circumstances;
 use super::admission::Admission;
-use super::body::{Content, Promise, UnreadBody};
-use super::call::{Call, Shared};
+use super::body::{BodyExpectations, BodyKind, UnreadBody};
+use super::call::{Call, FrontendState};
 use super::dates;
 use super::endpoints::health::{self, Health};
-use super::endpoints::neighbours;
+use super::endpoints::unsupported_apis;
 use super::endpoints::welcome::{self, ConsolePorts};
 use super::error::{Code, S3Error};
 use super::features::cors;
@@ -38,11 +38,11 @@ use super::request::headers::{self, LEVEL_HEADER};
 
 /// Timeout for receiving the fields of a browser form. It is short because the sender is
 /// unauthenticated until the fields have arrived.
-const FIELDS_TIME_MAX: Duration = Duration::from_secs(5);
+const FORM_FIELDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The region reported when none is configured. Quorate also follows the special cases that AWS has
 /// for this region.
-const USUAL_REGION: &str = "us-east-1";
+const DEFAULT_REGION: &str = "us-east-1";
 
 /// The configuration and dependencies of the S3 frontend.
 #[derive(Clone)]
@@ -70,19 +70,19 @@ pub struct S3Config {
 
 /// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
 #[derive(Clone)]
-pub struct S3Front {
-    shared: Arc<Shared>,
+pub struct S3Frontend {
+    shared: Arc<FrontendState>,
 }
 
-impl S3Front {
+impl S3Frontend {
     /// Creates a frontend that serves `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: S3Config) -> Self {
-        let shared = Shared {
+        let shared = FrontendState {
             catalog,
             authenticator: Authenticator::new(config.region.as_deref()),
-            takes_any_region: config.region.is_none(),
-            region: config.region.unwrap_or_else(|| USUAL_REGION.to_owned()),
+            accepts_any_region: config.region.is_none(),
+            region: config.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
             root_domains: config.root_domains,
             health: config.health,
             console: config.console,
@@ -102,14 +102,14 @@ impl S3Front {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let request = request.map(Body::new);
-        let ids = Arc::new(RequestIds::draw(&*self.shared.entropy));
+        let ids = Arc::new(RequestIds::generate(&*self.shared.entropy));
         let span = tracing::debug_span!("s3", request_id = %ids.request);
         // Box the future so that the connection task does not hold the state of every operation
         // inline.
-        Box::pin(self.answer(request, ids).instrument(span)).await
+        Box::pin(self.respond(request, ids).instrument(span)).await
     }
 
-    async fn answer(&self, request: http::Request<Body>, ids: Arc<RequestIds>) -> Reply {
+    async fn respond(&self, request: http::Request<Body>, ids: Arc<RequestIds>) -> Reply {
         let started = self.shared.clock.monotonic();
         let (parts, mut body) = request.into_parts();
         let method = parts.method.clone();
@@ -117,15 +117,15 @@ impl S3Front {
         let peer = parts.extensions.get::<Peer>().copied();
         let parsed = self.parse(parts);
         let bucket = parsed.as_ref().ok().and_then(|it| it.bucket.clone()).unwrap_or_default();
-        let visit = parsed.as_ref().ok().and_then(cors::Visit::of);
-        let asks_for_region = parsed.as_ref().is_ok_and(is_head_of_bucket);
+        let cors_request = parsed.as_ref().ok().and_then(cors::CrossOriginRequest::from_request);
+        let is_region_probe = parsed.as_ref().is_ok_and(is_head_of_bucket);
         let admitted = match parsed {
             Ok(request) => self.receive((request, peer), &mut body, &ids).await,
             Err(error) => Err(error),
         };
         let mut level = None;
         let (name, result) = match admitted {
-            Ok(Dispatch::Answered(name, reply)) => (name, Ok(reply)),
+            Ok(Dispatch::Responded(name, reply)) => (name, Ok(reply)),
             Ok(Dispatch::Admitted(admitted)) => {
                 let name = admitted.operation.name();
                 level = admitted.operation.served_level(&admitted.call);
@@ -141,16 +141,16 @@ impl S3Front {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
         if let Some(bucket) = self.shared.catalog.directory().bucket(&bucket) {
-            cors::greet(&bucket.settings.cors, visit.as_ref(), &mut reply);
+            cors::add_headers(&bucket.settings.cors, cors_request.as_ref(), &mut reply);
         }
         // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
         // from the 403 response.
-        if asks_for_region && reply.status() == StatusCode::FORBIDDEN {
+        if is_region_probe && reply.status() == StatusCode::FORBIDDEN {
             reply::set(&mut reply, "x-amz-bucket-region", &self.shared.region);
         }
         reply::set(&mut reply, "x-amz-request-id", &ids.request);
         reply::set(&mut reply, "x-amz-id-2", &ids.host);
-        record(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
+        record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
         reply
     }
 
@@ -158,10 +158,11 @@ impl S3Front {
     fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
         // In path style, PUT and HEAD on `/` have no meaning, so the host must name a bucket, even
         // if that bucket does not exist yet.
-        let is_new = parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
+        let may_name_missing_bucket =
+            parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
         let roots = &self.shared.root_domains;
-        let is_bucket = |name: &str| is_new || self.is_bucket(name);
-        Request::of(parts, |host| auth::bucket_of_host(host, roots, is_bucket))
+        let is_bucket = |name: &str| may_name_missing_bucket || self.is_bucket(name);
+        Request::from_parts(parts, |host| auth::bucket_of_host(host, roots, is_bucket))
     }
 
     fn is_bucket(&self, name: &str) -> bool {
@@ -175,18 +176,18 @@ impl S3Front {
         body: &mut Body,
         ids: &Arc<RequestIds>,
     ) -> Result<Dispatch, S3Error> {
-        if let Some(check) = health::asked(&request, |name| self.is_bucket(name)) {
-            let reply = health::answer(check, &*self.shared.health).await;
-            return Ok(Dispatch::Answered("HealthCheck", reply));
+        if let Some(check) = health::requested_check(&request, |name| self.is_bucket(name)) {
+            let reply = health::respond(check, &*self.shared.health).await;
+            return Ok(Dispatch::Responded("HealthCheck", reply));
         }
-        if welcome::is_wanted(&request) {
+        if welcome::is_browser_request(&request) {
             let page = welcome::page(&request, peer, self.shared.console);
-            return Ok(Dispatch::Answered("Welcome", page));
+            return Ok(Dispatch::Responded("Welcome", page));
         }
-        if let Some(reply) = neighbours::answer(&request, |name| self.is_bucket(name), ids) {
-            return Ok(Dispatch::Answered("Refused", reply));
+        if let Some(reply) = unsupported_apis::respond(&request, |name| self.is_bucket(name), ids) {
+            return Ok(Dispatch::Responded("Refused", reply));
         }
-        neighbours::refuse_events(&request)?;
+        unsupported_apis::reject_event_subscription(&request)?;
         match form::decoder(&request) {
             Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
             None => self.admit(request, peer, ids),
@@ -194,21 +195,25 @@ impl S3Front {
     }
 
     async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
-        let Admitted { operation, call, payload, promise, form } = admitted;
+        let Admitted { operation, call, payload, expectations, form } = admitted;
         // A document stays in memory until the operation has finished.
-        let may_be_held =
-            operation.content() != Content::Bytes && !http_body::Body::is_end_stream(&body);
-        let length = if may_be_held { promise.length } else { Some(0) };
-        let longest = operation.document_bytes_max();
-        let _room = self.shared.admission.admit_document(&call.caller, length, longest)?;
+        let may_be_buffered =
+            operation.content() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
+        let length = if may_be_buffered { expectations.length } else { Some(0) };
+        let length_max = operation.document_bytes_max();
+        let _permit = self.shared.admission.admit_document(&call.caller, length, length_max)?;
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
-            return operation.run(call, UnreadBody { body, payload, promise, clock }).await;
+            return operation
+                .run(call, UnreadBody { body, payload, declared: expectations, clock })
+                .await;
         };
-        let (answer, body) = form.open(body);
+        let (form_response, body) = form.open(body);
         let put = call.request.clone();
-        let done = operation.run(call, UnreadBody { body, payload, promise, clock }).await?;
-        Ok(answer.render(&put, done))
+        let result = operation
+            .run(call, UnreadBody { body, payload, declared: expectations, clock })
+            .await?;
+        Ok(form_response.render(&put, result))
     }
 
     /// Runs all checks that precede reading the body: readiness, authentication and authorization.
@@ -221,7 +226,7 @@ impl S3Front {
         self.check_ready()?;
         if cors::is_preflight(&request) {
             let reply = cors::preflight(self.shared.catalog.directory(), &request)?;
-            return Ok(Dispatch::Answered("Preflight", reply));
+            return Ok(Dispatch::Responded("Preflight", reply));
         }
         let now = self.shared.clock.wall();
         let (caller, payload) = self.authenticate(&request, now)?;
@@ -233,21 +238,21 @@ impl S3Front {
     async fn admit_form(
         &self,
         decoder: form::Decoder,
-        (sent, peer): (Request, Option<Peer>),
+        (form_request, peer): (Request, Option<Peer>),
         body: &mut Body,
         ids: &Arc<RequestIds>,
     ) -> Result<Dispatch, S3Error> {
         self.check_ready()?;
         let shared = &self.shared;
-        let bucket = sent.bucket()?;
+        let bucket = form_request.bucket()?;
         if shared.catalog.directory().bucket(bucket).is_none() {
             return Err(S3Error::new(Code::NoSuchBucket).detail("BucketName", bucket));
         }
-        let reading = shared.admission.admit_form()?;
-        let deadline = deadline_in(&*shared.clock, FIELDS_TIME_MAX);
+        let form_permit = shared.admission.admit_form()?;
+        let deadline = deadline_in(&*shared.clock, FORM_FIELDS_TIMEOUT);
         let form = timeout_at(&*shared.clock, deadline, Form::read(decoder, body)).await;
         let form = form.ok_or(Code::RequestTimeout)??;
-        drop(reading);
+        drop(form_permit);
         let (caller, sizes) = match form.field("policy") {
             // A form without a policy is an anonymous request.
             None => (Caller::Anonymous, None),
@@ -259,12 +264,15 @@ impl S3Front {
                     find,
                 )?;
                 let now = dates::seconds(shared.clock.wall());
-                (Caller::Signed(signer), Some(form.check_policy(policy, sent.bucket()?, now)?))
+                (
+                    Caller::Signed(signer),
+                    Some(form.check_policy(policy, form_request.bucket()?, now)?),
+                )
             }
         };
-        let request = form.request(&sent)?;
+        let request = form.request(&form_request)?;
         let mut admitted = self.authorize(request, (caller, peer), Payload::Unsigned, ids)?;
-        admitted.promise.sizes = sizes;
+        admitted.expectations.sizes = sizes;
         admitted.form = Some(form);
         Ok(Dispatch::Admitted(admitted))
     }
@@ -288,8 +296,8 @@ impl S3Front {
         ids: &Arc<RequestIds>,
     ) -> Result<Admitted, S3Error> {
         let shared = &self.shared;
-        headers::forget_empty(&mut request.head.headers);
-        addressing::check(&request, |name| self.may_be_meant(&request, name, &caller))?;
+        headers::remove_empty(&mut request.base.headers);
+        addressing::check(&request, |name| self.is_candidate_bucket(&request, name, &caller))?;
         let operation = Operation::parse(&request).map_err(|error| match caller {
             // Do not reveal to anonymous callers which features are unsupported.
             Caller::Anonymous if error.code == Code::NotImplemented => Code::AccessDenied.into(),
@@ -298,8 +306,8 @@ impl S3Front {
         let request = Arc::new(request);
         let copy_source = operation.copy_source().map(ToString::to_string);
         // A copy uses memory and time like an upload.
-        let brings_bytes = operation.content() == Content::Bytes || copy_source.is_some();
-        let circumstances = Circumstances {
+        let transfers_data = operation.content() == BodyKind::Bytes || copy_source.is_some();
+        let circumstances = RequestAttributes {
             request: Arc::clone(&request),
             peer,
             now: shared.clock.wall(),
@@ -310,29 +318,33 @@ impl S3Front {
         };
         let access = authorize(shared.catalog.directory(), &caller, &operation, circumstances)
             .map_err(|error| {
-                let is_callers = |name: &str| self.may_be_meant(&request, name, &caller);
-                addressing::explain(error, &request, is_callers)
+                let is_candidate = |name: &str| self.is_candidate_bucket(&request, name, &caller);
+                addressing::explain(error, &request, is_candidate)
             })?;
-        operation.refuse_unserved(&request)?;
-        let promise = Promise::of(&request, &payload, operation.content())?;
+        operation.reject_unsupported_headers(&request)?;
+        let expectations = BodyExpectations::from_request(&request, &payload, operation.content())?;
         // Only a PutObject can count as small. A part needs a buffer regardless of its size, and
         // the size of a copy is not known yet.
-        let length = promise.length.filter(|_| matches!(operation, Operation::PutObject(_)));
-        let share = brings_bytes
+        let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
+        let permit = transfers_data
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
-        let call = Call { shared, request, caller, access, ids, share };
-        Ok(Admitted { operation, call, payload, promise, form: None })
+        let call = Call { shared, request, caller, access, ids, permit };
+        Ok(Admitted { operation, call, payload, expectations, form: None })
     }
 
     /// Returns whether `name`, a prefix of the request's host, could be intended as a bucket that
     /// the caller can read.
-    fn may_be_meant(&self, request: &Request, name: &str, caller: &Caller) -> bool {
-        let lets = |who| {
-            self.shared.catalog.directory().bucket(name).is_some_and(|it| it.lets(who, Right::Read))
+    fn is_candidate_bucket(&self, request: &Request, name: &str, caller: &Caller) -> bool {
+        let can_read = |owner| {
+            self.shared
+                .catalog
+                .directory()
+                .bucket(name)
+                .is_some_and(|it| it.lets(owner, Right::Read))
         };
-        caller.owner().is_some_and(lets)
+        caller.owner().is_some_and(can_read)
             && !auth::is_root_domain(&request.host, &self.shared.root_domains)
     }
 
@@ -367,19 +379,19 @@ enum Dispatch {
     /// The operation may run.
     Admitted(Admitted),
     /// The response is already complete. The string is the operation label for metrics.
-    Answered(&'static str, Reply),
+    Responded(&'static str, Reply),
 }
 
 struct Admitted {
     operation: Operation,
     call: Call,
     payload: Payload,
-    promise: Promise,
+    expectations: BodyExpectations,
     /// The browser form that carried the request, if any.
     form: Option<Form>,
 }
 
-fn record(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
+fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
     let status = reply.status();
     let class = match status.as_u16() / 100 {
         2 => "2xx",

@@ -13,19 +13,19 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use crate::auth::{Credentials, Signer, percent};
 use crate::registry::Credential;
 
-use super::front::Shared;
-use super::refusal::Refusal;
-use super::sessions::Holder;
+use super::error::ConsoleError;
+use super::frontend::ConsoleState;
+use super::sessions::Principal;
 
 /// Host header of proxied requests. Unlike the browser's host, it can never be configured as a
 /// virtual-hosted bucket name.
 pub(super) const HOST: &str = "localhost";
 /// Path prefix under which presigned S3 requests are served as file downloads.
-pub(super) const DOWNLOADS: &str = "/console/download";
+pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
 
 /// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
 /// excluded so that a bucket's CORS rules cannot expose the console.
-const PASSED: [&str; 9] = [
+const FORWARDED_HEADERS: [&str; 9] = [
     "content-length",
     "content-md5",
     "content-type",
@@ -39,7 +39,7 @@ const PASSED: [&str; 9] = [
 
 /// Object headers that browsers and proxies would act on, and the names that they are renamed to in
 /// responses.
-const DISARMED: [(&str, &str); 3] = [
+const RENAMED_HEADERS: [(&str, &str); 3] = [
     ("cache-control", "x-stored-cache-control"),
     ("content-encoding", "x-stored-content-encoding"),
     ("expires", "x-stored-expires"),
@@ -65,7 +65,7 @@ impl Api {
     }
 }
 
-impl Shared {
+impl ConsoleState {
     pub(super) fn signer(&self, credential: &Credential) -> Signer {
         Signer::new(Credentials {
             access_key_id: credential.access_key_id.clone(),
@@ -77,90 +77,94 @@ impl Shared {
 
 /// Builds the request to forward. It strips `prefix` from the path and drops all headers that are
 /// not on the allowlist.
-fn onward(request: Request, prefix: &str) -> Result<Request, Refusal> {
+fn forwarded_request(request: Request, prefix: &str) -> Result<Request, ConsoleError> {
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query().and_then(|it| it.as_str().strip_prefix(prefix));
     let uri = target.and_then(|target| target.parse::<Uri>().ok());
-    let mut onward = Request::new(body);
-    *onward.uri_mut() = uri.ok_or_else(|| Refusal::NoPath(parts.uri.path().to_owned()))?;
-    *onward.method_mut() = parts.method;
+    let mut forwarded_request = Request::new(body);
+    *forwarded_request.uri_mut() =
+        uri.ok_or_else(|| ConsoleError::PathNotFound(parts.uri.path().to_owned()))?;
+    *forwarded_request.method_mut() = parts.method;
     // Copy only this extension, because the next router would mistake this router's path parameters
     // for its own.
     if let Some(caller) = parts.extensions.get::<crate::http::Caller>() {
-        onward.extensions_mut().insert(*caller);
+        forwarded_request.extensions_mut().insert(*caller);
     }
-    let headers = onward.headers_mut();
-    for (name, value) in parts.headers.iter().filter(|(name, _)| is_passed(name)) {
+    let headers = forwarded_request.headers_mut();
+    for (name, value) in parts.headers.iter().filter(|(name, _)| is_forwarded(name)) {
         headers.append(name, value.clone());
     }
     headers.insert(header::HOST, HeaderValue::from_static(HOST));
-    Ok(onward)
+    Ok(forwarded_request)
 }
 
-fn is_passed(name: &HeaderName) -> bool {
+fn is_forwarded(name: &HeaderName) -> bool {
     let name = name.as_str();
-    PASSED.contains(&name) || name.starts_with("x-amz-") || name.starts_with("x-quorate-")
+    FORWARDED_HEADERS.contains(&name)
+        || name.starts_with("x-amz-")
+        || name.starts_with("x-quorate-")
 }
 
-fn disarm(headers: &mut HeaderMap) {
-    for (name, told_as) in DISARMED {
+fn rename_stored_headers(headers: &mut HeaderMap) {
+    for (name, new_name) in RENAMED_HEADERS {
         if let Some(value) = headers.remove(name) {
-            headers.insert(told_as, value);
+            headers.insert(new_name, value);
         }
     }
 }
 
 pub(super) async fn to_admin(
-    State(shared): State<Arc<Shared>>,
-    holder: Holder,
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
     request: Request,
-) -> Result<Response, Refusal> {
-    if holder != Holder::Operator {
-        return Err(Refusal::NoOperator);
+) -> Result<Response, ConsoleError> {
+    if principal != Principal::Operator {
+        return Err(ConsoleError::OperatorRequired);
     }
-    let mut request = onward(request, "/console/admin")?;
-    let bearer = HeaderValue::try_from(format!("Bearer {}", shared.config.admin_token));
+    let mut request = forwarded_request(request, "/console/admin")?;
+    let bearer = HeaderValue::try_from(format!("Bearer {}", state.config.admin_token));
     let bearer = bearer.map_err(|_| {
-        Refusal::Invalid(
+        ConsoleError::Invalid(
             "admin.token contains characters that are not valid in an HTTP header".to_owned(),
         )
     })?;
     request.headers_mut().insert(header::AUTHORIZATION, bearer);
-    Ok(shared.config.admin.call(request).await)
+    Ok(state.config.admin.call(request).await)
 }
 
 pub(super) async fn to_s3(
-    State(shared): State<Arc<Shared>>,
-    holder: Holder,
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = onward(request, "/console/s3")?;
+) -> Result<Response, ConsoleError> {
+    let request = forwarded_request(request, "/console/s3")?;
     let undecodable =
-        |_| Refusal::Invalid("invalid percent-encoding in the path or query".to_owned());
+        |_| ConsoleError::Invalid("invalid percent-encoding in the path or query".to_owned());
     let path = percent::decode(request.uri().path()).map_err(undecodable)?;
-    let credential = shared.credential_for(&holder, path.split('/').nth(1).unwrap_or_default())?;
-    let signed = shared.signer(&credential).sign(request, shared.config.clock.wall());
-    let mut answer = shared.config.s3.call(signed.map_err(undecodable)?).await;
-    disarm(answer.headers_mut());
-    Ok(answer)
+    let credential =
+        state.credential_for(&principal, path.split('/').nth(1).unwrap_or_default())?;
+    let signed = state.signer(&credential).sign(request, state.config.clock.wall());
+    let mut response = state.config.s3.call(signed.map_err(undecodable)?).await;
+    rename_stored_headers(response.headers_mut());
+    Ok(response)
 }
 
 /// Serves a file download. Browsers cannot add the session header to a download, so the URL is
 /// presigned and the S3 API verifies it.
 pub(super) async fn download(
-    State(shared): State<Arc<Shared>>,
+    State(state): State<Arc<ConsoleState>>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ConsoleError> {
     let mut parameters = request.uri().query().unwrap_or_default().split('&');
     if !parameters.any(|parameter| parameter.starts_with("X-Amz-Signature=")) {
-        return Err(Refusal::NoSession);
+        return Err(ConsoleError::NoSession);
     }
-    let mut answer = shared.config.s3.call(onward(request, DOWNLOADS)?).await;
-    if answer.status().is_success() {
-        let headers = answer.headers_mut();
-        disarm(headers);
+    let mut response = state.config.s3.call(forwarded_request(request, DOWNLOAD_PREFIX)?).await;
+    if response.status().is_success() {
+        let headers = response.headers_mut();
+        rename_stored_headers(headers);
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
         headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admin::{
     AdminError, ErrorKind, Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest,
-    RepairRun, Unproven,
+    RepairRun, UnverifiedPartition,
 };
 use crate::causality::HybridTime;
 use crate::node::start::Node;
@@ -13,10 +13,10 @@ use crate::replication::{Inventory, OperatorCommand, PartitionRedundancy, Replic
 use crate::ring::Partition;
 use crate::types::{NodeId, name_of};
 
-use super::founding::first_step;
+use super::init::init_advice;
 
 /// Maximum number of unverified partitions listed in a report.
-const UNPROVEN_MAX: usize = 100;
+const UNVERIFIED_LISTED_MAX: usize = 100;
 
 impl Node {
     pub(super) fn redundancy(&self, inventory: &Inventory) -> Redundancy {
@@ -38,14 +38,15 @@ impl Node {
         &self,
         request: Option<RepairRequest>,
     ) -> Result<RepairReport, AdminError> {
-        let command = self.command(request)?;
-        let mut inventory = self.repair.inventory(command).await.map_err(|error| match error {
-            ReplicationError::NoLayout => {
-                AdminError::new(ErrorKind::NotInitialized, error.to_string())
-                    .next(first_step(&self.membership.gossip().peers()))
-            }
-            error => AdminError::new(ErrorKind::Unavailable, error.to_string()),
-        })?;
+        let repair_command = self.repair_command(request)?;
+        let mut inventory =
+            self.repair.inventory(repair_command).await.map_err(|error| match error {
+                ReplicationError::NoLayout => {
+                    AdminError::new(ErrorKind::NotInitialized, error.to_string())
+                        .next(init_advice(&self.membership.gossip().peers()))
+                }
+                error => AdminError::new(ErrorKind::Unavailable, error.to_string()),
+            })?;
         self.check_objects(&mut inventory).await;
         let now = self.seams.clock.wall().0;
         let names = self.names();
@@ -60,11 +61,14 @@ impl Node {
             run: run(&inventory, now),
             nodes: nodes(&inventory, &name),
             silent,
-            unproven: unproven(&inventory, now, self.repair.settings().fresh()),
+            unproven: unverified_partitions(&inventory, now, self.repair.settings().fresh()),
         })
     }
 
-    fn command(&self, request: Option<RepairRequest>) -> Result<OperatorCommand, AdminError> {
+    fn repair_command(
+        &self,
+        request: Option<RepairRequest>,
+    ) -> Result<OperatorCommand, AdminError> {
         let Some(request) = request else { return Ok(OperatorCommand::Tell) };
         let partitions =
             self.membership.holder().current().map_or(0, |layout| layout.partitions().get());
@@ -93,13 +97,13 @@ fn run(inventory: &Inventory, now: u64) -> Option<RepairRun> {
     let compared = partitions().filter(|partition| since(partition.proven_at)).count() as u64;
     let all = inventory.partitions.len() as u64;
     let elapsed = now.saturating_sub(started.millis()) / 1_000;
-    let left = (done > 0).then(|| elapsed * all.saturating_sub(done) / done.max(1));
+    let remaining = (done > 0).then(|| elapsed * all.saturating_sub(done) / done.max(1));
     Some(RepairRun {
         started_unix_ms: started.millis(),
         elapsed_seconds: elapsed,
         done: u32::try_from(done).unwrap_or(u32::MAX),
         short: u32::try_from(compared.saturating_sub(done)).unwrap_or(u32::MAX),
-        left_seconds: left,
+        left_seconds: remaining,
     })
 }
 
@@ -125,17 +129,21 @@ fn nodes(inventory: &Inventory, name: &dyn Fn(NodeId) -> String) -> Vec<RepairNo
     nodes
 }
 
-fn unproven(inventory: &Inventory, now: u64, fresh: Duration) -> Vec<Unproven> {
+fn unverified_partitions(
+    inventory: &Inventory,
+    now: u64,
+    fresh: Duration,
+) -> Vec<UnverifiedPartition> {
     let age = |partition: &PartitionRedundancy| {
         partition.fully_proven_at.map(|at| now.saturating_sub(at.millis()) / 1_000)
     };
     let behind = inventory.partitions.iter().filter(|partition| {
-        let proven = age(partition).is_some_and(|age| age <= fresh.as_secs());
-        !proven || partition.rows_missing > 0
+        let is_verified = age(partition).is_some_and(|age| age <= fresh.as_secs());
+        !is_verified || partition.rows_missing > 0
     });
     behind
-        .take(UNPROVEN_MAX)
-        .map(|partition| Unproven {
+        .take(UNVERIFIED_LISTED_MAX)
+        .map(|partition| UnverifiedPartition {
             partition: partition.partition.as_u32(),
             copies: partition.copies,
             wanted: partition.wanted,
@@ -156,7 +164,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn a_run_has_done_only_what_it_proved_of_all_copies() {
+    fn run_counts_only_partitions_verified_on_all_replicas() {
         let at = |seconds: u64| Some(HybridTime::from_millis(seconds * 1_000));
         let partition = |number: u32, proven_at, fully_proven_at| PartitionRedundancy {
             partition: Partition::from(number),

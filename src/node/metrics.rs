@@ -12,7 +12,7 @@ use crate::ring::Layout;
 use crate::store::{DiskSpace, MetaStats, SegmentStats};
 use crate::topology::TransferProgress;
 
-use super::admin::health::reach::{Ability, Reach};
+use super::admin::health::availability::{NodeAbility, QuorumAvailability};
 use super::quorum::ability;
 
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
@@ -81,13 +81,13 @@ static MOVING: LazyLock<IntGauge> = LazyLock::new(|| {
          catching up.",
     )
 });
-static TO_MAKE: LazyLock<IntGauge> = LazyLock::new(|| {
+static REPLICAS_TO_COPY: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_copies_to_make",
         "Number of partitions for which this node must become a replica and has not caught up yet.",
     )
 });
-static TO_HAND_ON: LazyLock<IntGauge> = LazyLock::new(|| {
+static REPLICAS_TO_HAND_OFF: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_copies_to_hand_on",
         "Number of partitions that this node no longer replicates but whose rows it is still \
@@ -96,27 +96,35 @@ static TO_HAND_ON: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// Updates the rebalance gauges. `own` is this node's share of the remaining work.
-pub(super) fn show_moves(version: u64, partitions_left: u32, own: &TransferProgress) {
+pub(super) fn update_rebalance(version: u64, partitions_left: u32, own: &TransferProgress) {
     set(&LAYOUT, version);
     set(&MOVING, partitions_left.into());
-    set(&TO_MAKE, u64::from(own.to_copy) + u64::from(own.joining));
-    set(&TO_HAND_ON, own.to_hand_on.into());
+    set(&REPLICAS_TO_COPY, u64::from(own.to_copy) + u64::from(own.joining));
+    set(&REPLICAS_TO_HAND_OFF, own.to_hand_on.into());
 }
 
 /// Counts the members that are down, including those that gossip has dropped after 20 minutes.
-fn unseen(layout: &Layout, peers: &[PeerState]) -> usize {
+fn count_members_down(layout: &Layout, peers: &[PeerState]) -> usize {
     let members = layout.members().iter();
-    members.filter(|member| ability(peers, member.node) == Ability::Down).count()
+    members.filter(|member| ability(peers, member.node) == NodeAbility::Down).count()
 }
 
 /// Updates the gauges for members that are down, for this node's vote, and for partitions without a
 /// quorum.
-pub(super) fn show_votes(own: Ability, layout: &Layout, reach: &Reach, peers: &[PeerState]) {
-    set(&PEERS.with_label_values(&["down"]), unseen(layout, peers) as u64);
-    set(&VOTE, u64::from(own == Ability::Up));
-    set(&WITHOUT_QUORUM.with_label_values(&["all"]), reach.unreadable.count() as u64);
-    set(&WITHOUT_QUORUM.with_label_values(&["writes"]), reach.unwritable.count() as u64);
-    set(&WITHOUT_QUORUM.with_label_values(&["strong"]), reach.undecided.count() as u64);
+pub(super) fn update_quorums(
+    own: NodeAbility,
+    layout: &Layout,
+    availability: &QuorumAvailability,
+    peers: &[PeerState],
+) {
+    set(&PEERS.with_label_values(&["down"]), count_members_down(layout, peers) as u64);
+    set(&VOTE, u64::from(own == NodeAbility::Up));
+    set(&WITHOUT_QUORUM.with_label_values(&["all"]), availability.unreadable.count() as u64);
+    set(&WITHOUT_QUORUM.with_label_values(&["writes"]), availability.unwritable.count() as u64);
+    set(
+        &WITHOUT_QUORUM.with_label_values(&["strong"]),
+        availability.without_paxos_majority.count() as u64,
+    );
 }
 
 fn set(gauge: &IntGauge, value: u64) {
@@ -124,7 +132,7 @@ fn set(gauge: &IntGauge, value: u64) {
 }
 
 /// Updates the memory gauges.
-fn memory(meta: &MetaStats) {
+fn update_memory(meta: &MetaStats) {
     // The allocator caches its statistics until its epoch advances.
     let counted =
         epoch::advance().and_then(|_| Ok((stats::allocated::read()?, stats::resident::read()?)));
@@ -137,13 +145,13 @@ fn memory(meta: &MetaStats) {
 }
 
 /// Updates the gauges for memory, running peers, disk space, segments and rows.
-pub(super) fn show(
+pub(super) fn update_resources(
     meta: &MetaStats,
     segments: &SegmentStats,
     space: DiskSpace,
     peers: &[PeerState],
 ) {
-    memory(meta);
+    update_memory(meta);
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
     set(&PEERS.with_label_values(&["up"]), up as u64);
     set(&DISK.with_label_values(&["free"]), space.free);
@@ -163,9 +171,9 @@ pub(super) fn show(
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{ability, unseen};
+    use super::{ability, count_members_down};
     use crate::membership::{Liveness, PeerState};
-    use crate::node::admin::health::reach::{Ability, Demands, reach};
+    use crate::node::admin::health::availability::{NodeAbility, QuorumRequirements, availability};
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 
@@ -196,24 +204,26 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_gossip_has_forgotten_is_still_down() {
+    fn member_dropped_from_gossip_counts_as_down() {
         let up = peer(1, Liveness::Up, "ok");
-        let stranger = peer(7, Liveness::Down, "ok");
+        let non_member = peer(7, Liveness::Down, "ok");
 
-        assert_eq!(unseen(&layout(), &[up.clone(), peer(2, Liveness::Down, "ok")]), 2);
-        assert_eq!(unseen(&layout(), &[up, stranger]), 2);
+        assert_eq!(count_members_down(&layout(), &[up.clone(), peer(2, Liveness::Down, "ok")]), 2);
+        assert_eq!(count_members_down(&layout(), &[up, non_member]), 2);
     }
 
     #[test]
-    fn partitions_whose_owners_have_no_room_are_read_and_not_written() {
+    fn partitions_with_full_replicas_are_read_only() {
         let (full, stopped) = (peer(2, Liveness::Up, "full"), peer(3, Liveness::Up, "stopped"));
         let peers = [peer(1, Liveness::Up, "nearfull"), full, stopped];
 
-        let demands = Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
-        let reach = reach(&layout(), &demands, &|id| ability(&peers, id), &BTreeMap::new());
+        let demands =
+            QuorumRequirements { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+        let availability =
+            availability(&layout(), &demands, &|id| ability(&peers, id), &BTreeMap::new());
 
-        assert!(ability(&peers, node(1)) == Ability::Up);
-        assert_eq!((reach.unreadable.count(), reach.unwritable.count()), (0, 16));
-        assert_eq!(reach.undecided.count(), 16);
+        assert!(ability(&peers, node(1)) == NodeAbility::Up);
+        assert_eq!((availability.unreadable.count(), availability.unwritable.count()), (0, 16));
+        assert_eq!(availability.without_paxos_majority.count(), 16);
     }
 }

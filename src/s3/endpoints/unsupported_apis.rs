@@ -10,18 +10,18 @@ use crate::s3::reply::{self, Reply, RequestIds};
 use crate::s3::request::Request;
 use crate::s3::xml::DECLARATION;
 
-const ADMINISTRATION: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate \
+const MINIO_ADMIN_MESSAGE: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate \
     key create NAME' to create keys, 'quorate key grant' to share buckets, and 'quorate status' \
     to inspect the cluster. Data commands such as 'mc ls', 'mc cp' and 'mc mirror' are \
     supported.";
-const SESSIONS: &str = "STS and IAM are not supported. Create a key for each application \
+const STS_MESSAGE: &str = "STS and IAM are not supported. Create a key for each application \
     with 'quorate key create NAME', and share buckets with 'quorate key grant' or bucket \
     policies.";
-const EVENTS: &str = "Bucket notifications are not supported. List the bucket periodically \
+const NOTIFICATIONS_MESSAGE: &str = "Bucket notifications are not supported. List the bucket periodically \
     instead, for example with 'mc mirror'.";
 
 /// Returns the error response if `request` is for the MinIO admin API, STS or IAM.
-pub(crate) fn answer(
+pub(crate) fn respond(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
     ids: &RequestIds,
@@ -30,13 +30,13 @@ pub(crate) fn answer(
         return None;
     }
     if request.path.starts_with("/minio/admin/") && !is_bucket("minio") {
-        return Some(json(ADMINISTRATION, ids));
+        return Some(minio_error(MINIO_ADMIN_MESSAGE, ids));
     }
     let form = "application/x-www-form-urlencoded";
     let is_form = request.header("content-type").is_some_and(|kind| kind.starts_with(form));
     let is_action = is_form || request.query.has("Action");
     if request.method == Method::POST && request.bucket.is_none() && is_action {
-        return Some(of_aws(SESSIONS, ids));
+        return Some(query_protocol_error(STS_MESSAGE, ids));
     }
     None
 }
@@ -46,15 +46,15 @@ pub(crate) fn answer(
 /// # Errors
 /// Returns `InvalidRequest`, because `mc watch` does not display the message of a `NotImplemented`
 /// error.
-pub(crate) fn refuse_events(request: &Request) -> Result<(), S3Error> {
+pub(crate) fn reject_event_subscription(request: &Request) -> Result<(), S3Error> {
     match request.method == Method::GET && request.key.is_none() && request.query.has("events") {
-        true => Err(S3Error::with(Code::InvalidRequest, EVENTS)),
+        true => Err(S3Error::with(Code::InvalidRequest, NOTIFICATIONS_MESSAGE)),
         false => Ok(()),
     }
 }
 
 /// Builds an error in the JSON format of the MinIO admin API.
-fn json(message: &str, ids: &RequestIds) -> Reply {
+fn minio_error(message: &str, ids: &RequestIds) -> Reply {
     let error = serde_json::json!({
         "Code": Code::NotImplemented.text(),
         "Message": message,
@@ -67,7 +67,7 @@ fn json(message: &str, ids: &RequestIds) -> Reply {
 }
 
 /// Builds an error in the format of the AWS query protocol, which STS and IAM use.
-fn of_aws(message: &str, ids: &RequestIds) -> Reply {
+fn query_protocol_error(message: &str, ids: &RequestIds) -> Reply {
     // No escaping is needed, because none of this text comes from the client.
     let text = format!(
         "{DECLARATION}<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><Error>\
@@ -83,7 +83,7 @@ fn of_aws(message: &str, ids: &RequestIds) -> Reply {
 mod tests {
     use http_body_util::BodyExt as _;
 
-    use super::{answer, refuse_events};
+    use super::{reject_event_subscription, respond};
     use crate::s3::reply::RequestIds;
     use crate::s3::request::Request;
 
@@ -94,21 +94,21 @@ mod tests {
         Request::parse(request.into_parts().0, &[]).unwrap()
     }
 
-    async fn told(line: &str, kind: &str, bucket: &str) -> Option<String> {
+    async fn response_body(line: &str, kind: &str, bucket: &str) -> Option<String> {
         let ids = RequestIds { request: "R".into(), host: "H".into() };
-        let reply = answer(&request(line, kind), |name| name == bucket, &ids)?;
+        let reply = respond(&request(line, kind), |name| name == bucket, &ids)?;
         assert_eq!(reply.status(), 501);
         let body = reply.into_body().collect().await.unwrap().to_bytes();
         Some(String::from_utf8(body.to_vec()).unwrap())
     }
 
     #[tokio::test]
-    async fn services_that_are_not_there_name_what_is() {
+    async fn unsupported_apis_name_an_alternative() {
         let form = "application/x-www-form-urlencoded; charset=utf-8";
 
-        let admin = told("GET /minio/admin/v3/info", "", "").await.unwrap();
-        let sts = told("POST /", form, "").await.unwrap();
-        let queried = told("POST /?Action=AssumeRoleWithWebIdentity", "", "").await;
+        let admin = response_body("GET /minio/admin/v3/info", "", "").await.unwrap();
+        let sts = response_body("POST /", form, "").await.unwrap();
+        let queried = response_body("POST /?Action=AssumeRoleWithWebIdentity", "", "").await;
 
         let admin: serde_json::Value = serde_json::from_str(&admin).unwrap();
         assert!(admin["Message"].as_str().unwrap().contains("quorate key create"), "{admin}");
@@ -120,11 +120,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn objects_are_asked_for_as_ever() {
-        assert!(told("GET /minio/admin/v3/info", "", "minio").await.is_none());
-        assert!(told("POST /photos", "application/x-www-form-urlencoded", "").await.is_none());
-        assert!(refuse_events(&request("GET /photos/a?events=1", "")).is_ok());
-        assert!(refuse_events(&request("GET /photos?events=s3:ObjectCreated:*", "")).is_err());
-        assert!(refuse_events(&request("GET /?events=s3:ObjectCreated:*", "")).is_err());
+    async fn ordinary_s3_requests_are_not_intercepted() {
+        assert!(response_body("GET /minio/admin/v3/info", "", "minio").await.is_none());
+        assert!(
+            response_body("POST /photos", "application/x-www-form-urlencoded", "").await.is_none()
+        );
+        assert!(reject_event_subscription(&request("GET /photos/a?events=1", "")).is_ok());
+        assert!(
+            reject_event_subscription(&request("GET /photos?events=s3:ObjectCreated:*", ""))
+                .is_err()
+        );
+        assert!(
+            reject_event_subscription(&request("GET /?events=s3:ObjectCreated:*", "")).is_err()
+        );
     }
 }

@@ -13,7 +13,7 @@ use super::error::{Kind, KvError};
 use super::value::SiblingDocument;
 
 /// An HTTP response of the key-value API.
-pub(super) type Reply = Response<Body>;
+pub(super) type KvResponse = Response<Body>;
 
 /// The request and response header that carries a causal context.
 pub(super) const CONTEXT: &str = "x-quorate-context";
@@ -21,52 +21,56 @@ pub(super) const CONTEXT: &str = "x-quorate-context";
 pub(super) const SIBLINGS: &str = "x-quorate-siblings";
 
 /// Builds a response without a body.
-pub(super) fn empty(status: StatusCode) -> Reply {
+pub(super) fn empty(status: StatusCode) -> KvResponse {
     let mut reply = Response::new(Body::empty());
     *reply.status_mut() = status;
     reply
 }
 
 /// Builds a response with a JSON body.
-pub(super) fn json<T: Serialize>(status: StatusCode, document: &T) -> Reply {
+pub(super) fn json<T: Serialize>(status: StatusCode, document: &T) -> KvResponse {
     match serde_json::to_vec(document) {
-        Ok(text) => typed(status, "application/json", text),
+        Ok(text) => with_content_type(status, "application/json", text),
         // A serialization failure is a bug and must not look like a successful empty response.
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     }
 }
 
 /// Builds a response with the given content type and body.
-pub(super) fn typed(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> Reply {
+pub(super) fn with_content_type(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Body>,
+) -> KvResponse {
     let mut reply = Response::new(body.into());
     *reply.status_mut() = status;
-    reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     reply
 }
 
 /// Sets a header, unless `value` is not a valid header value.
-pub(super) fn set(reply: &mut Reply, name: &'static str, value: &str) {
+pub(super) fn set_header(reply: &mut KvResponse, name: &'static str, value: &str) {
     let Ok(value) = HeaderValue::from_str(value) else { return };
     reply.headers_mut().insert(HeaderName::from_static(name), value);
 }
 
 /// Sets the headers that report the consistency level used and whether a replica was unavailable.
-pub(super) fn served(reply: &mut Reply, served: ServiceLevel) {
-    set(reply, "x-quorate-level", &served.level.to_string());
+pub(super) fn served(reply: &mut KvResponse, served: ServiceLevel) {
+    set_header(reply, "x-quorate-level", &served.level.to_string());
     if served.degraded {
-        set(reply, "x-quorate-degraded", "true");
+        set_header(reply, "x-quorate-degraded", "true");
     }
 }
 
 /// Formats a dot as node, boot, stint and counter, such as `2f1c….3.17:2`.
-pub(super) fn dot_text(dot: Dot) -> String {
+pub(super) fn format_dot(dot: Dot) -> String {
     let actor = dot.actor;
     format!("{}.{}.{}:{}", actor.node, actor.boot, actor.stint, dot.counter)
 }
 
 /// Formats an HLC timestamp as Unix milliseconds, logical counter and node, such as
 /// `1700000000000.3-2f1c…`.
-pub(super) fn stamp_text(stamp: Stamp) -> String {
+pub(super) fn format_timestamp(stamp: Stamp) -> String {
     format!("{}.{}-{}", stamp.time.millis(), stamp.time.0 & 0xffff, stamp.node)
 }
 
@@ -92,7 +96,7 @@ pub(super) struct ErrorDocument<'a> {
 }
 
 /// Converts an error into a response. The response to a HEAD request has no body.
-pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> Reply {
+pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> KvResponse {
     let status = error.kind.status();
     let siblings = error.readable.iter().map(SiblingDocument::of).collect();
     let document =
@@ -102,19 +106,19 @@ pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> Reply
         _ => json(status, &document),
     };
     if let Some(outcome) = error.outcome {
-        set(&mut reply, "x-quorate-outcome", outcome.name());
+        set_header(&mut reply, "x-quorate-outcome", outcome.name());
     }
     if let Some(context) = &error.context {
-        set(&mut reply, CONTEXT, context);
+        set_header(&mut reply, CONTEXT, context);
     }
     // HTTP libraries retry automatically when they see `retry-after`. If the first attempt of a
     // write took effect, the client would see only the failed precondition of the retry.
-    let may_repeat = method.is_safe() || error.outcome != Some(Outcome::Unknown);
-    if status == StatusCode::SERVICE_UNAVAILABLE && may_repeat {
-        set(&mut reply, "retry-after", "1");
+    let may_retry = method.is_safe() || error.outcome != Some(Outcome::Unknown);
+    if status == StatusCode::SERVICE_UNAVAILABLE && may_retry {
+        set_header(&mut reply, "retry-after", "1");
     }
     if error.kind == Kind::Unauthenticated {
-        set(&mut reply, "www-authenticate", "Bearer realm=\"quorate\"");
+        set_header(&mut reply, "www-authenticate", "Bearer realm=\"quorate\"");
     }
     reply
 }
@@ -127,13 +131,16 @@ mod tests {
     use http::Method;
 
     #[test]
-    fn nobody_is_invited_to_repeat_a_write_that_may_have_happened() {
-        let invites = |method: Method, outcome| {
+    fn write_with_unknown_outcome_has_no_retry_after() {
+        let has_retry_after = |method: Method, outcome| {
             let failed = CatalogError::Unavailable { outcome, reason: String::new() };
             error(&failed.into(), &method, "id").headers().contains_key("retry-after")
         };
 
-        assert!(!invites(Method::PUT, Outcome::Unknown));
-        assert!(invites(Method::PUT, Outcome::None) && invites(Method::GET, Outcome::Unknown));
+        assert!(!has_retry_after(Method::PUT, Outcome::Unknown));
+        assert!(
+            has_retry_after(Method::PUT, Outcome::None)
+                && has_retry_after(Method::GET, Outcome::Unknown)
+        );
     }
 }

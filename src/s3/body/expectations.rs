@@ -14,7 +14,7 @@ use crate::s3::request::Request;
 
 /// The kind of body that an operation expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum BodyKind {
     /// Object data. The client must declare its length or use chunked transfer encoding.
     Bytes,
     /// A document, whose size is always bounded.
@@ -26,13 +26,13 @@ pub(crate) enum Content {
 
 /// The conditions that a request body must satisfy.
 #[derive(Debug, Default)]
-pub(crate) struct Promise {
+pub(crate) struct BodyExpectations {
     /// The length in bytes, excluding chunk framing.
     pub(crate) length: Option<u64>,
-    /// The MD5 from `Content-MD5`.
+    /// The MD5 from `BodyKind-MD5`.
     pub(crate) md5: Option<[u8; 16]>,
     /// The decoded checksum from an `x-amz-checksum-*` header.
-    pub(crate) sum: Option<(ChecksumAlgorithm, Vec<u8>)>,
+    pub(crate) checksum: Option<(ChecksumAlgorithm, Vec<u8>)>,
     /// The algorithm of the checksum that will arrive in a trailer.
     pub(crate) trailer: Option<ChecksumAlgorithm>,
     /// The checksums to compute and store, including any that the client declared.
@@ -41,59 +41,59 @@ pub(crate) struct Promise {
     pub(crate) sizes: Option<RangeInclusive<u64>>,
 }
 
-impl Promise {
+impl BodyExpectations {
     /// Parses the expectations from the headers of `request`.
     ///
     /// # Errors
-    /// Returns `MissingContentLength`, `InvalidDigest` for a malformed `Content-MD5`, or
+    /// Returns `MissingContentLength`, `InvalidDigest` for a malformed `BodyKind-MD5`, or
     /// `InvalidRequest` for malformed or conflicting checksums.
-    pub(crate) fn of(
+    pub(crate) fn from_request(
         request: &Request,
         payload: &Payload,
-        content: Content,
+        kind: BodyKind,
     ) -> Result<Self, S3Error> {
         let chunked = matches!(payload, Payload::Chunked { .. });
         let declared = decoded_length(request, payload)?;
-        let endless = content != Content::Bytes || self::endless(request);
-        if declared.is_none() && (chunked || !endless) {
+        let length_is_optional = kind != BodyKind::Bytes || self::is_transfer_chunked(request);
+        if declared.is_none() && (chunked || !length_is_optional) {
             return Err(Code::MissingContentLength.into());
         }
-        let sum = match content {
-            Content::Bytes | Content::Document => header_sum(request)?,
-            Content::Completion => None,
+        let checksum = match kind {
+            BodyKind::Bytes | BodyKind::Document => header_checksum(request)?,
+            BodyKind::Completion => None,
         };
-        let trailer = announced(request, payload)?;
-        if sum.is_some() && trailer.is_some() {
-            return Err(several_sums());
+        let trailer = trailer_algorithm(request, payload)?;
+        if checksum.is_some() && trailer.is_some() {
+            return Err(multiple_checksums());
         }
         let (length, md5) = (declared, content_md5(request)?);
-        let promised = sum.as_ref().map(|(algorithm, _)| *algorithm).or(trailer);
-        let compute = promised.into_iter().collect();
-        let promise = Self { length, md5, sum, trailer, compute, sizes: None };
-        promise.check_named(request, content)?;
-        Ok(promise)
+        let declared_algorithm = checksum.as_ref().map(|(algorithm, _)| *algorithm).or(trailer);
+        let compute = declared_algorithm.into_iter().collect();
+        let expectations = Self { length, md5, checksum, trailer, compute, sizes: None };
+        expectations.check_sdk_algorithm(request, kind)?;
+        Ok(expectations)
     }
 
     /// Rejects a request if the checksum named by `x-amz-sdk-checksum-algorithm` is missing or uses
     /// another algorithm. If the checksum was lost in transit, the client must not take a success
     /// response as verification.
-    fn check_named(&self, request: &Request, content: Content) -> Result<(), S3Error> {
+    fn check_sdk_algorithm(&self, request: &Request, kind: BodyKind) -> Result<(), S3Error> {
         let Some(text) = request.header("x-amz-sdk-checksum-algorithm") else { return Ok(()) };
-        let refuse = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
+        let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
         let named = digests::parse(text);
-        if named.is_none() || self.compute.iter().any(|promised| Some(*promised) != named) {
-            return refuse("Value for x-amz-sdk-checksum-algorithm header is invalid.");
+        if named.is_none() || self.compute.iter().any(|declared| Some(*declared) != named) {
+            return reject("Value for x-amz-sdk-checksum-algorithm header is invalid.");
         }
-        // The JavaScript SDK sends an MD5 checksum in `Content-MD5`.
-        let is_older = named == Some(ChecksumAlgorithm::Md5) && self.md5.is_some();
-        let is_due = match content {
-            Content::Bytes => true,
+        // The JavaScript SDK sends an MD5 checksum in `BodyKind-MD5`.
+        let uses_content_md5 = named == Some(ChecksumAlgorithm::Md5) && self.md5.is_some();
+        let is_required = match kind {
+            BodyKind::Bytes => true,
             // Most document requests have an empty body, which needs no checksum.
-            Content::Document => self.length.is_some_and(|length| length > 0),
-            Content::Completion => false,
+            BodyKind::Document => self.length.is_some_and(|length| length > 0),
+            BodyKind::Completion => false,
         };
-        if is_due && self.compute.is_empty() && !is_older {
-            return refuse(
+        if is_required && self.compute.is_empty() && !uses_content_md5 {
+            return reject(
                 "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or \
                  x-amz-trailer headers were found.",
             );
@@ -103,12 +103,12 @@ impl Promise {
 
     /// Returns whether the client supplied a checksum, not counting the signature's payload hash.
     pub(crate) fn has_checksum(&self) -> bool {
-        self.md5.is_some() || self.sum.is_some() || self.trailer.is_some()
+        self.md5.is_some() || self.checksum.is_some() || self.trailer.is_some()
     }
 }
 
 /// Returns whether the request uses chunked transfer encoding, which marks the end of the body.
-fn endless(request: &Request) -> bool {
+fn is_transfer_chunked(request: &Request) -> bool {
     let coding = request.header("transfer-encoding");
     coding.is_some_and(|coding| coding.eq_ignore_ascii_case("chunked"))
 }
@@ -122,8 +122,8 @@ fn decoded_length(request: &Request, payload: &Payload) -> Result<Option<u64>, S
     let text = text.to_str().unwrap_or_default();
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let length = text.parse().ok().filter(|_| plain);
-    let wrong = || S3Error::argument(name, text, format!("{name} must be a number of bytes"));
-    length.map(Some).ok_or_else(wrong)
+    let invalid = || S3Error::argument(name, text, format!("{name} must be a number of bytes"));
+    length.map(Some).ok_or_else(invalid)
 }
 
 fn content_md5(request: &Request) -> Result<Option<[u8; 16]>, S3Error> {
@@ -133,25 +133,25 @@ fn content_md5(request: &Request) -> Result<Option<[u8; 16]>, S3Error> {
     Ok(Some(md5))
 }
 
-fn several_sums() -> S3Error {
+fn multiple_checksums() -> S3Error {
     let message = "Expecting a single x-amz-checksum- header. Multiple checksum Types are not \
                    allowed.";
     S3Error::with(Code::InvalidRequest, message)
 }
 
 /// Returns the checksum in the request headers. At most one is allowed.
-fn header_sum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
+fn header_checksum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
     let mut found = None;
     for algorithm in ChecksumAlgorithm::ALL {
         let name = digests::header_name(algorithm);
         for value in request.headers.get_all(name) {
-            let raw = digests::decode_sum(algorithm, value.to_str().unwrap_or_default());
-            let wrong = || {
+            let raw = digests::decode_checksum(algorithm, value.to_str().unwrap_or_default());
+            let invalid = || {
                 let message = format!("Value for {name} header is invalid.");
                 S3Error::with(Code::InvalidRequest, message)
             };
-            if found.replace((algorithm, raw.ok_or_else(wrong)?)).is_some() {
-                return Err(several_sums());
+            if found.replace((algorithm, raw.ok_or_else(invalid)?)).is_some() {
+                return Err(multiple_checksums());
             }
         }
     }
@@ -159,7 +159,10 @@ fn header_sum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>,
 }
 
 /// Returns the checksum algorithm that `x-amz-trailer` declares.
-fn announced(request: &Request, payload: &Payload) -> Result<Option<ChecksumAlgorithm>, S3Error> {
+fn trailer_algorithm(
+    request: &Request,
+    payload: &Payload,
+) -> Result<Option<ChecksumAlgorithm>, S3Error> {
     let Some(value) = request.headers.get("x-amz-trailer") else { return Ok(None) };
     let name = value.to_str().unwrap_or_default().trim();
     if !matches!(payload, Payload::Chunked { trailers: true, .. }) {
@@ -170,20 +173,20 @@ fn announced(request: &Request, payload: &Payload) -> Result<Option<ChecksumAlgo
     }
     let known =
         |algorithm: &ChecksumAlgorithm| digests::header_name(*algorithm).eq_ignore_ascii_case(name);
-    let wrong = "The value specified in the x-amz-trailer header is not supported";
+    let invalid = "The value specified in the x-amz-trailer header is not supported";
     let found = ChecksumAlgorithm::ALL.into_iter().find(known);
-    found.map(Some).ok_or_else(|| S3Error::with(Code::InvalidRequest, wrong))
+    found.map(Some).ok_or_else(|| S3Error::with(Code::InvalidRequest, invalid))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Content, Promise};
+    use super::{BodyExpectations, BodyKind};
     use crate::auth::Payload;
     use crate::s3::request::Request;
 
     /// Returns the number of checksums to compute for a three-byte body with these headers, or the
     /// start of the error message.
-    fn promised(headers: &[(&str, &str)], content: Content) -> Result<usize, String> {
+    fn declared_checksums(headers: &[(&str, &str)], kind: BodyKind) -> Result<usize, String> {
         let mut request = http::Request::put("/b/k").header("content-length", "3");
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -194,12 +197,14 @@ mod tests {
             true => Payload::Chunked { signer: None, trailers },
             false => Payload::Unsigned,
         };
-        let promise = Promise::of(&request, &payload, content);
-        promise.map(|promise| promise.compute.len()).map_err(|error| error.message[..10].to_owned())
+        let expectations = BodyExpectations::from_request(&request, &payload, kind);
+        expectations
+            .map(|expectations| expectations.compute.len())
+            .map_err(|error| error.message[..10].to_owned())
     }
 
     #[test]
-    fn a_checksum_that_is_named_must_come() {
+    fn a_named_checksum_must_be_present() {
         const NAMED: &str = "x-amz-sdk-checksum-algorithm";
         let (crc32, md5) = (("x-amz-checksum-crc32", "AAAAAA=="), "AAAAAAAAAAAAAAAAAAAAAA==");
         let trailer =
@@ -218,9 +223,9 @@ mod tests {
 
         for (headers, expected) in cases {
             let expected = expected.map_err(str::to_owned);
-            assert_eq!(promised(&headers, Content::Bytes), expected, "{headers:?}");
-            assert_eq!(promised(&headers, Content::Document), expected, "{headers:?}");
+            assert_eq!(declared_checksums(&headers, BodyKind::Bytes), expected, "{headers:?}");
+            assert_eq!(declared_checksums(&headers, BodyKind::Document), expected, "{headers:?}");
         }
-        assert_eq!(promised(&[(NAMED, "CRC32")], Content::Completion), Ok(0));
+        assert_eq!(declared_checksums(&[(NAMED, "CRC32")], BodyKind::Completion), Ok(0));
     }
 }

@@ -12,7 +12,7 @@ use crate::registry::settings::Tags;
 use crate::registry::settings::lifecycle::DAY;
 use crate::registry::settings::policy::{ConditionContext, ConditionKey};
 use crate::s3::dates;
-use crate::s3::ops::locks;
+use crate::s3::ops::lock_headers;
 use crate::s3::request::Request;
 use crate::s3::request::router::{self, Route};
 
@@ -26,7 +26,7 @@ const COMPARED_BYTES_MAX: usize = 4 << 10;
 
 /// The attributes of a request that are relevant to authorization.
 #[derive(Clone)]
-pub(crate) struct Circumstances {
+pub(crate) struct RequestAttributes {
     /// The parsed request line and headers.
     pub(crate) request: Arc<Request>,
     /// The client's address and transport security.
@@ -42,12 +42,12 @@ pub(crate) struct Circumstances {
     /// has not been read yet.
     pub(crate) lock: Option<ObjectLock>,
     /// The multipart upload on which the request acts, if any.
-    pub(crate) upload: Option<NamedUpload>,
+    pub(crate) upload: Option<UploadState>,
 }
 
 /// The state of the multipart upload on which a request acts.
 #[derive(Clone)]
-pub(crate) enum NamedUpload {
+pub(crate) enum UploadState {
     /// The upload has not been read yet.
     Unread,
     /// The upload has been read. The value describes the request that created it.
@@ -56,60 +56,64 @@ pub(crate) enum NamedUpload {
 
 /// The information about the target object that is available to a policy evaluation.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Seen<'a> {
+pub(super) enum ObjectView<'a> {
     /// The object has not been read yet.
-    Nothing,
+    Unread,
     /// The keys are in the request document, which has not been read yet.
     NoKey,
     /// The action does not depend on the object.
     Irrelevant,
     /// No object has this key.
-    Absence(&'a str),
+    Missing(&'a str),
     /// The object exists and has these tags.
     Tags(&'a Tags),
 }
 
 /// The source of the condition key values for one policy evaluation.
-pub(super) struct Known<'a> {
-    pub(super) circumstances: &'a Circumstances,
+pub(super) struct KnownConditionKeys<'a> {
+    pub(super) attributes: &'a RequestAttributes,
     pub(super) caller: &'a Caller,
     /// The owner ID of the bucket.
     pub(super) bucket_owner: &'a str,
-    pub(super) seen: Seen<'a>,
+    pub(super) object_view: ObjectView<'a>,
     /// The requested object version.
     pub(super) version: Option<VersionId>,
     /// The ETag that an entry of the request document requires.
     pub(super) etag: Option<&'a str>,
     /// The multipart upload, if any. The attributes of the new object then come from the upload's
     /// creation instead of the current request.
-    pub(super) upload: Option<&'a NamedUpload>,
+    pub(super) upload: Option<&'a UploadState>,
 }
 
-impl Known<'_> {
+impl KnownConditionKeys<'_> {
     /// Returns the tags of the new object, or `None` if they are not known yet.
     fn new_tags(&self) -> Option<&Tags> {
         match self.upload {
-            None => self.circumstances.tags.as_ref(),
-            Some(NamedUpload::Unread) => None,
-            Some(NamedUpload::Found(creation)) => Some(&creation.tags),
+            None => self.attributes.tags.as_ref(),
+            Some(UploadState::Unread) => None,
+            Some(UploadState::Found(creation)) => Some(&creation.tags),
         }
     }
 
     /// Returns the values of an Object Lock condition key, or `None` if the lock is not known yet.
     fn lock_values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
         let (ObjectLock { retention, hold }, now) = match self.upload {
-            None => (self.circumstances.lock?, self.circumstances.now),
-            Some(NamedUpload::Unread) => return None,
-            Some(NamedUpload::Found(creation)) => (creation.lock, creation.time),
+            None => (self.attributes.lock?, self.attributes.now),
+            Some(UploadState::Unread) => return None,
+            Some(UploadState::Found(creation)) => (creation.lock, creation.time),
         };
         let days_until = |until: UnixMillis| {
             u128::from(until.0.saturating_sub(now.0)).div_ceil(DAY.as_millis()).to_string()
         };
         let value = match fact {
-            ConditionKey::LockMode => retention.map(|it| locks::mode_name(it.mode).to_owned()),
+            ConditionKey::LockMode => {
+                retention.map(|it| lock_headers::mode_name(it.mode).to_owned())
+            }
             ConditionKey::LockRetainUntil => retention.map(|it| dates::iso(it.until)),
             ConditionKey::LockRemainingDays => retention.map(|it| days_until(it.until)),
-            ConditionKey::LockLegalHold => hold.map(|hold| locks::hold_name(hold).to_owned()),
+            ConditionKey::LockLegalHold => {
+                hold.map(|hold| lock_headers::hold_name(hold).to_owned())
+            }
             _ => None,
         };
         Some(value.into_iter().collect())
@@ -117,45 +121,46 @@ impl Known<'_> {
 
     /// Returns the values of a header, or `None` if they are not known.
     fn header_values(&self, name: &str) -> Option<Vec<String>> {
-        let request = &self.circumstances.request;
+        let request = &self.attributes.request;
         match (name, self.upload.filter(|_| POLICY_HEADERS.contains(&name))) {
-            (_, Some(NamedUpload::Unread)) => None,
-            (_, Some(NamedUpload::Found(creation))) => sent(creation.header(name)),
+            (_, Some(UploadState::Unread)) => None,
+            (_, Some(UploadState::Found(creation))) => client_values(creation.header(name)),
             // Only `*` prevents all overwrites. A write that excludes one ETag still replaces any
             // other object.
-            ("if-none-match", None) if !reads(request) => {
-                maybe(request.header(name).filter(|tags| tags.trim() == "*"))
+            ("if-none-match", None) if !is_read(request) => {
+                known_values(request.header(name).filter(|tags| tags.trim() == "*"))
             }
             // In DeleteObjects, each key has its own ETag condition.
-            ("if-match", None) if router::route(request) == Route::DeleteObjects => match self.seen
-            {
-                Seen::NoKey => None,
-                _ => sent(self.etag),
-            },
-            (_, None) => sent(request.header(name)),
+            ("if-match", None) if router::route(request) == Route::DeleteObjects => {
+                match self.object_view {
+                    ObjectView::NoKey => None,
+                    _ => client_values(self.etag),
+                }
+            }
+            (_, None) => client_values(request.header(name)),
         }
     }
 }
 
 /// Converts an optional string into a known condition key with zero or one values.
-fn maybe(text: Option<&str>) -> Option<Vec<String>> {
+fn known_values(text: Option<&str>) -> Option<Vec<String>> {
     Some(text.map(str::to_owned).into_iter().collect())
 }
 
-/// Works like [`maybe`] for a client-supplied value. An oversized value counts as unknown, so it
+/// Works like [`known_values`] for a client-supplied value. An oversized value counts as unknown, so it
 /// cannot grant access.
-fn sent(text: Option<&str>) -> Option<Vec<String>> {
+fn client_values(text: Option<&str>) -> Option<Vec<String>> {
     match text {
         Some(text) if text.len() > COMPARED_BYTES_MAX => None,
-        text => maybe(text),
+        text => known_values(text),
     }
 }
 
-impl ConditionContext for Known<'_> {
+impl ConditionContext for KnownConditionKeys<'_> {
     fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
-        let Circumstances { request, peer, now, copy_source, .. } = self.circumstances;
+        let RequestAttributes { request, peer, now, copy_source, .. } = self.attributes;
         let one = |text: String| Some(vec![text]);
-        let who = self.caller.who();
+        let principal = self.caller.principal();
         match fact {
             ConditionKey::CurrentTime => one(dates::iso(*now)),
             ConditionKey::EpochTime => one(dates::seconds(*now).to_string()),
@@ -168,24 +173,30 @@ impl ConditionContext for Known<'_> {
             ConditionKey::SecureTransport => {
                 one(peer.is_some_and(|peer| peer.encrypted).to_string())
             }
-            ConditionKey::UserName => maybe(who.map(|who| who.name)),
-            ConditionKey::UserId => maybe(who.map(|who| who.owner)),
+            ConditionKey::UserName => known_values(principal.map(|principal| principal.name)),
+            ConditionKey::UserId => known_values(principal.map(|principal| principal.owner)),
             ConditionKey::PrincipalArn => {
-                let arn = who.map(|who| format!("arn:aws:iam::{}:user/{}", who.owner, who.name));
+                let arn = principal.map(|principal| {
+                    format!("arn:aws:iam::{}:user/{}", principal.owner, principal.name)
+                });
                 Some(arn.into_iter().collect())
             }
-            ConditionKey::PrincipalType => one(who.map_or("Anonymous", |_| "User").to_owned()),
+            ConditionKey::PrincipalType => {
+                one(principal.map_or("Anonymous", |_| "User").to_owned())
+            }
             ConditionKey::IsAwsService => one("false".to_owned()),
             ConditionKey::ResourceAccount => one(self.bucket_owner.to_owned()),
-            ConditionKey::AuthType => maybe(who.map(|_| auth_type(request))),
-            ConditionKey::SignatureVersion => maybe(who.map(|_| signature_version(request))),
+            ConditionKey::AuthType => known_values(principal.map(|_| auth_type(request))),
+            ConditionKey::SignatureVersion => {
+                known_values(principal.map(|_| signature_version(request)))
+            }
             ConditionKey::SignatureAge => {
-                let age = who.and_then(|_| signature_age(request, *now));
+                let age = principal.and_then(|_| signature_age(request, *now));
                 Some(age.map(|age| age.to_string()).into_iter().collect())
             }
-            ConditionKey::CopySource => maybe(copy_source.as_deref()),
-            ConditionKey::Version => match self.seen {
-                Seen::NoKey => None,
+            ConditionKey::CopySource => known_values(copy_source.as_deref()),
+            ConditionKey::Version => match self.object_view {
+                ObjectView::NoKey => None,
                 _ => Some(self.version.map(|id| id.to_string()).into_iter().collect()),
             },
             ConditionKey::CreatesObject => {
@@ -193,18 +204,20 @@ impl ConditionContext for Known<'_> {
                 Some(creates.map(|creates| creates.to_string()).into_iter().collect())
             }
             ConditionKey::Header(name) => self.header_values(name),
-            ConditionKey::Parameter(name) => match self.seen {
+            ConditionKey::Parameter(name) => match self.object_view {
                 // A caller may learn that a key is missing only if it could list that key.
-                Seen::Absence(key) if *name == "prefix" => one(key.to_owned()),
-                _ => sent(request.query.get(name)),
+                ObjectView::Missing(key) if *name == "prefix" => one(key.to_owned()),
+                _ => client_values(request.query.get(name)),
             },
-            ConditionKey::ExistingObjectTag(key) => match self.seen {
-                Seen::Nothing => None,
-                Seen::Absence(_) | Seen::Irrelevant | Seen::NoKey => Some(Vec::new()),
-                Seen::Tags(tags) => maybe(tags.get(key)),
+            ConditionKey::ExistingObjectTag(key) => match self.object_view {
+                ObjectView::Unread => None,
+                ObjectView::Missing(_) | ObjectView::Irrelevant | ObjectView::NoKey => {
+                    Some(Vec::new())
+                }
+                ObjectView::Tags(tags) => known_values(tags.get(key)),
             },
             ConditionKey::RequestObjectTag(key) => {
-                self.new_tags().and_then(|tags| maybe(tags.get(key)))
+                self.new_tags().and_then(|tags| known_values(tags.get(key)))
             }
             ConditionKey::RequestObjectTagKeys => {
                 self.new_tags().map(|tags| tags.iter().map(|(key, _)| key.to_owned()).collect())
@@ -217,7 +230,7 @@ impl ConditionContext for Known<'_> {
     }
 }
 
-fn reads(request: &Request) -> bool {
+fn is_read(request: &Request) -> bool {
     matches!(request.method.as_str(), "GET" | "HEAD")
 }
 
@@ -240,11 +253,11 @@ fn auth_type(request: &Request) -> &'static str {
 }
 
 fn signature_version(request: &Request) -> &'static str {
-    let is_old = match &request.form {
+    let is_version_2 = match &request.form {
         Some(form) => form.is_version_2,
         None => request.query.has("Signature"),
     };
-    if is_old { "AWS" } else { "AWS4-HMAC-SHA256" }
+    if is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" }
 }
 
 fn signature_age(request: &Request, now: UnixMillis) -> Option<i64> {

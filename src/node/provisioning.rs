@@ -26,44 +26,44 @@ use crate::membership::{Liveness, PeerState, facts};
 use crate::registry::{CreateBucket, OwnerId, RegistryError, RootChange};
 use crate::ring::LayoutVersion;
 
-use super::admin::control::Control;
-use super::admin::founding::is_left_out;
-use super::config::{Beginning, HostPort, RootCredential};
+use super::admin::control::AdminBackend;
+use super::admin::init::any_peer_has_layout;
+use super::config::{HostPort, InitialResources, RootCredential};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which exactly the expected nodes must be up before the cluster is initialized.
-const CALM: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// Time after startup by which gossip has shown whether a cluster exists.
-const HEARD: Duration = Duration::from_secs(3);
+const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 /// Maximum wait for other nodes after gossip has reported them as up.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of attempts to create the credential and the buckets before the node reports ready
 /// without them.
-const TRIES: u32 = 20;
-const TRY_AGAIN: Duration = Duration::from_millis(500);
+const ATTEMPTS_BEFORE_READY: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The resources to provision, and the channel that is notified when they exist.
-pub(super) struct Begin {
+pub(super) struct ProvisioningTask {
     pub(super) expect: u32,
     pub(super) peers: Vec<HostPort>,
-    pub(super) wanted: Beginning,
+    pub(super) resources: InitialResources,
     pub(super) ready: oneshot::Sender<()>,
 }
 
 /// The number of running nodes compared with `cluster.expect`. The sets hold the nodes' names and
 /// addresses.
 #[derive(Debug, PartialEq, Eq)]
-enum Gathering {
-    Few(BTreeSet<String>),
+enum Attendance {
+    TooFew(BTreeSet<String>),
     Complete(BTreeSet<String>),
-    Many(BTreeSet<String>),
+    TooMany(BTreeSet<String>),
     /// A cluster already exists and does not include this node.
-    LeftOut,
+    ClusterExists,
 }
 
-fn gathering(peers: &[PeerState], expect: usize) -> Gathering {
-    if is_left_out(peers) {
-        return Gathering::LeftOut;
+fn attendance(peers: &[PeerState], expect: usize) -> Attendance {
+    if any_peer_has_layout(peers) {
+        return Attendance::ClusterExists;
     }
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
     let names = up.filter(|peer| peer.facts.contains_key(facts::ZONE)).map(|peer| {
@@ -72,35 +72,36 @@ fn gathering(peers: &[PeerState], expect: usize) -> Gathering {
     });
     let names: BTreeSet<String> = names.collect();
     match names.len().cmp(&expect) {
-        std::cmp::Ordering::Less => Gathering::Few(names),
-        std::cmp::Ordering::Equal => Gathering::Complete(names),
-        std::cmp::Ordering::Greater => Gathering::Many(names),
+        std::cmp::Ordering::Less => Attendance::TooFew(names),
+        std::cmp::Ordering::Equal => Attendance::Complete(names),
+        std::cmp::Ordering::Greater => Attendance::TooMany(names),
     }
 }
 
-impl Control {
+impl AdminBackend {
     /// Provisions the cluster, and retries until every requested resource exists.
-    pub(super) async fn begin(self: Arc<Self>, begin: Begin) {
-        let Begin { expect, peers, wanted, ready } = begin;
+    pub(super) async fn provision(self: Arc<Self>, provision: ProvisioningTask) {
+        let ProvisioningTask { expect, peers, resources, ready } = provision;
         let clock = Arc::clone(&self.node.seams.clock);
         if expect > 0 {
-            self.gather(usize::try_from(expect).unwrap_or(usize::MAX), &peers).await;
+            self.initialize_when_complete(usize::try_from(expect).unwrap_or(usize::MAX), &peers)
+                .await;
         }
         self.wait_to_serve().await;
-        if wanted.encrypts_all {
+        if resources.encrypts_all {
             self.turn_on_encryption().await;
         }
-        let mut tries = 0;
-        while let Err(error) = self.make(&wanted).await {
-            tries += 1;
-            if tries == TRIES {
+        let mut attempts = 0;
+        while let Err(error) = self.create_resources(&resources).await {
+            attempts += 1;
+            if attempts == ATTEMPTS_BEFORE_READY {
                 tracing::warn!(%error, "failed to create the root credential or an initial bucket; retrying");
-                self.has_begun.store(true, Ordering::Relaxed);
+                self.is_provisioned.store(true, Ordering::Relaxed);
             }
-            clock.sleep(TRY_AGAIN).await;
+            clock.sleep(RETRY_DELAY).await;
         }
-        self.has_begun.store(true, Ordering::Relaxed);
-        let _whoever_waits = ready.send(());
+        self.is_provisioned.store(true, Ordering::Relaxed);
+        let _receiver_may_be_gone = ready.send(());
     }
 
     /// Enables encryption of all new objects. This runs before the root credential is created and
@@ -108,73 +109,75 @@ impl Control {
     /// node that would store their objects unencrypted.
     async fn turn_on_encryption(&self) {
         let directory = &self.node.directory;
-        let mut tries = 0_u32;
+        let mut attempts = 0_u32;
         while !directory.encrypts_all() {
             let Err(error) = directory.encrypt_all().await else {
                 tracing::info!("turned on encryption for all new objects");
                 return;
             };
-            tries = tries.wrapping_add(1);
-            if tries.is_multiple_of(TRIES) {
+            attempts = attempts.wrapping_add(1);
+            if attempts.is_multiple_of(ATTEMPTS_BEFORE_READY) {
                 tracing::warn!(%error, "failed to turn on encryption; the node is not ready");
             }
-            self.node.seams.clock.sleep(TRY_AGAIN).await;
+            self.node.seams.clock.sleep(RETRY_DELAY).await;
         }
     }
 
     /// Waits until this node can serve requests. If the node is not a member, logs the remedy once.
     async fn wait_to_serve(&self) {
         let clock = &self.node.seams.clock;
-        let (begun, mut told) = (clock.monotonic(), None);
-        while self.obstacle().is_some() {
-            clock.sleep(LOOK_AGAIN).await;
-            let has_heard = clock.monotonic().since(begun) >= HEARD;
-            if let Some(reason) = self.no_member().filter(|_| has_heard)
-                && told.as_ref() != Some(&reason)
+        let (started, mut last_logged) = (clock.monotonic(), None);
+        while self.unavailable_reason().is_some() {
+            clock.sleep(POLL_INTERVAL).await;
+            let has_discovered = clock.monotonic().since(started) >= DISCOVERY_TIME;
+            if let Some(reason) = self.non_member_reason().filter(|_| has_discovered)
+                && last_logged.as_ref() != Some(&reason)
             {
                 tracing::info!("{reason}");
-                told = Some(reason);
+                last_logged = Some(reason);
             }
         }
     }
 
     /// Initializes the cluster once all expected nodes are up. Returns early if another node
     /// initializes it, or if a cluster exists without this node.
-    async fn gather(&self, expect: usize, peers: &[HostPort]) {
+    async fn initialize_when_complete(&self, expect: usize, peers: &[HostPort]) {
         let (membership, clock) = (&self.node.membership, &self.node.seams.clock);
-        let (mut seen, mut since) = (Gathering::Few(BTreeSet::new()), clock.monotonic());
-        let mut told = String::new();
+        let (mut seen, mut since) = (Attendance::TooFew(BTreeSet::new()), clock.monotonic());
+        let mut last_logged = String::new();
         while membership.holder().current().is_none() {
-            let now = gathering(&membership.gossip().peers(), expect);
+            let now = attendance(&membership.gossip().peers(), expect);
             if now != seen {
-                self.tell(&now, expect, peers).await;
+                self.log_attendance(&now, expect, peers).await;
                 (seen, since) = (now, clock.monotonic());
             }
-            let lasts = clock.monotonic().since(since);
+            let elapsed = clock.monotonic().since(since);
             match &seen {
                 // If several nodes share these settings, only the node that `cluster.peers` names
                 // may create a single-node cluster.
-                Gathering::Complete(_) if expect == 1 && !self.unheard(peers).await.is_empty() => {
-                    if lasts >= HEARD && told.is_empty() {
-                        told = "waiting for the node that cluster.peers names to initialize the cluster"
+                Attendance::Complete(_)
+                    if expect == 1 && !self.missing_peers(peers).await.is_empty() =>
+                {
+                    if elapsed >= DISCOVERY_TIME && last_logged.is_empty() {
+                        last_logged = "waiting for the node that cluster.peers names to initialize the cluster"
                             .to_owned();
-                        tracing::info!("{told}");
+                        tracing::info!("{last_logged}");
                     }
-                    clock.sleep(TRY_AGAIN).await;
+                    clock.sleep(RETRY_DELAY).await;
                 }
-                Gathering::Complete(_) if expect == 1 || lasts >= CALM => {
-                    let founded = membership.init(expect, self.partitions, PATIENCE).await;
-                    let problem = founded.err().map(|error| error.to_string()).unwrap_or_default();
-                    if !problem.is_empty() && problem != told {
+                Attendance::Complete(_) if expect == 1 || elapsed >= SETTLE_TIME => {
+                    let result = membership.init(expect, self.partitions, PEER_TIMEOUT).await;
+                    let problem = result.err().map(|error| error.to_string()).unwrap_or_default();
+                    if !problem.is_empty() && problem != last_logged {
                         tracing::warn!("failed to initialize the cluster; retrying: {problem}");
-                        told = problem;
+                        last_logged = problem;
                     }
                 }
                 // A member may learn that a layout exists before it receives the layout.
-                Gathering::LeftOut if lasts >= PATIENCE => return,
+                Attendance::ClusterExists if elapsed >= PEER_TIMEOUT => return,
                 _ => {}
             }
-            clock.sleep(LOOK_AGAIN).await;
+            clock.sleep(POLL_INTERVAL).await;
         }
         // Compare only the first layout, because later layouts may have added or removed members.
         let first = membership.holder().current().filter(|it| it.version() == LayoutVersion(1));
@@ -187,27 +190,27 @@ impl Control {
         }
     }
 
-    async fn tell(&self, gathering: &Gathering, expect: usize, peers: &[HostPort]) {
+    async fn log_attendance(&self, attendance: &Attendance, expect: usize, peers: &[HostPort]) {
         let list = |names: &BTreeSet<String>| {
             names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
         };
-        match gathering {
-            Gathering::Few(up) if expect > 1 => {
-                let missing = self.unheard(peers).await;
-                let unheard = match missing.is_empty() {
+        match attendance {
+            Attendance::TooFew(up) if expect > 1 => {
+                let missing = self.missing_peers(peers).await;
+                let missing_peers = match missing.is_empty() {
                     true => String::new(),
                     false => format!("; no response from: {}", missing.join(", ")),
                 };
                 tracing::info!(
-                    "waiting for nodes ({} of {expect} up): {}{unheard}",
+                    "waiting for nodes ({} of {expect} up): {}{missing_peers}",
                     up.len(),
                     list(up)
                 );
             }
-            Gathering::Complete(up) if expect > 1 => {
+            Attendance::Complete(up) if expect > 1 => {
                 tracing::info!("all {expect} nodes are up: {}", list(up));
             }
-            Gathering::Many(up) => tracing::error!(
+            Attendance::TooMany(up) => tracing::error!(
                 "cannot initialize the cluster, because {} nodes are up but cluster.expect is \
                  {expect}: {}",
                 up.len(),
@@ -218,7 +221,7 @@ impl Control {
     }
 
     /// Returns the configured peers that do not resolve to the address of a running node.
-    async fn unheard(&self, peers: &[HostPort]) -> Vec<String> {
+    async fn missing_peers(&self, peers: &[HostPort]) -> Vec<String> {
         let known = self.node.membership.gossip().peers();
         let up: BTreeSet<SocketAddr> = known
             .iter()
@@ -234,16 +237,16 @@ impl Control {
     }
 
     /// Creates the root credential and any initial bucket that does not exist yet.
-    async fn make(&self, wanted: &Beginning) -> Result<(), RegistryError> {
-        let Some(root) = &wanted.root else { return Ok(()) };
-        let owner = self.make_root(root).await?;
+    async fn create_resources(&self, resources: &InitialResources) -> Result<(), RegistryError> {
+        let Some(root) = &resources.root else { return Ok(()) };
+        let owner = self.ensure_root_credential(root).await?;
         let directory = &self.node.directory;
-        for name in &wanted.buckets {
+        for name in &resources.buckets {
             if directory.bucket(name.as_str()).is_some() {
                 continue;
             }
-            let wanted = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
-            match directory.create_bucket(wanted).await {
+            let resources = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
+            match directory.create_bucket(resources).await {
                 Ok(_) => tracing::info!(bucket = %name, "created an initial bucket"),
                 // Another node created the bucket first.
                 Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
@@ -254,7 +257,10 @@ impl Control {
     }
 
     /// Creates or updates the root credential, and returns its owner id.
-    async fn make_root(&self, root: &RootCredential) -> Result<OwnerId, RegistryError> {
+    async fn ensure_root_credential(
+        &self,
+        root: &RootCredential,
+    ) -> Result<OwnerId, RegistryError> {
         let (directory, id) = (&self.node.directory, root.access_key_id.as_str());
         match directory.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
@@ -281,7 +287,7 @@ impl Control {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{Gathering, gathering};
+    use super::{Attendance, attendance};
     use crate::membership::{Liveness, PeerState};
     use crate::types::NodeId;
 
@@ -298,25 +304,25 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_founded_by_as_many_as_are_expected_and_by_no_more() {
+    fn cluster_is_initialized_only_with_exactly_the_expected_nodes() {
         let up = |number| peer(number, Liveness::Up, "0");
         let names = |numbers: &[u8]| -> BTreeSet<String> {
             numbers.iter().map(|number| format!("q{number} (192.0.2.1:9002)")).collect()
         };
         let silent = PeerState { facts: BTreeMap::new(), ..up(3) };
 
-        assert_eq!(gathering(&[up(1), up(2)], 3), Gathering::Few(names(&[1, 2])));
-        assert_eq!(gathering(&[up(1), up(2), silent], 3), Gathering::Few(names(&[1, 2])));
-        assert_eq!(gathering(&[up(1), up(2), up(3)], 3), Gathering::Complete(names(&[1, 2, 3])));
+        assert_eq!(attendance(&[up(1), up(2)], 3), Attendance::TooFew(names(&[1, 2])));
+        assert_eq!(attendance(&[up(1), up(2), silent], 3), Attendance::TooFew(names(&[1, 2])));
+        assert_eq!(attendance(&[up(1), up(2), up(3)], 3), Attendance::Complete(names(&[1, 2, 3])));
         let down = peer(4, Liveness::Down, "0");
-        assert_eq!(gathering(&[up(1), up(2), down], 2), Gathering::Complete(names(&[1, 2])));
-        assert_eq!(gathering(&[up(1), up(2), up(3)], 2), Gathering::Many(names(&[1, 2, 3])));
+        assert_eq!(attendance(&[up(1), up(2), down], 2), Attendance::Complete(names(&[1, 2])));
+        assert_eq!(attendance(&[up(1), up(2), up(3)], 2), Attendance::TooMany(names(&[1, 2, 3])));
     }
 
     #[test]
-    fn who_was_left_out_founds_no_second_cluster() {
+    fn non_member_does_not_initialize_a_second_cluster() {
         let peers = [peer(1, Liveness::Up, "0"), peer(2, Liveness::Up, "1")];
 
-        assert_eq!(gathering(&peers, 2), Gathering::LeftOut);
+        assert_eq!(attendance(&peers, 2), Attendance::ClusterExists);
     }
 }

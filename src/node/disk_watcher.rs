@@ -25,10 +25,10 @@ use crate::env::{NextStep, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::store::{DiskSpace, StoreError};
 
-use super::fullness::{Fullness, Usage};
+use super::fullness::{FullDiskDetector, Usage};
 use super::start::Node;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The gossip key for the directory whose disk is full. The value is empty if no disk is full.
 pub(super) const FULL_DIRECTORY: &str = "full_directory";
@@ -38,7 +38,7 @@ const DIRECTORY_BYTES_MAX: usize = 200;
 
 /// A disk is nearly full when less than its size divided by this number is free. Garbage collection
 /// speeds up at the same threshold.
-const PART_FREE: u64 = 10;
+const NEARLY_FULL_DIVISOR: u64 = 10;
 
 static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
@@ -48,24 +48,27 @@ static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-/// Classifies the disk. `room` is the result of the free-space check that a client write would get.
-fn judge(
+/// Classifies the disk. `space_check` is the result of the free-space check that a client write would get.
+fn classify(
     stopped: Option<&StoreError>,
-    room: Result<(), StoreError>,
+    space_check: Result<(), StoreError>,
     space: Option<DiskSpace>,
 ) -> DiskState {
-    match (stopped, room, space) {
+    match (stopped, space_check, space) {
         (Some(_), ..) => DiskState::Stopped,
         (None, Err(StoreError::Full { .. }), _) => DiskState::Full,
-        (None, _, Some(space)) if space.free < space.total / PART_FREE => DiskState::NearFull,
+        (None, _, Some(space)) if space.free < space.total / NEARLY_FULL_DIVISOR => {
+            DiskState::NearFull
+        }
         (None, ..) => DiskState::Ok,
     }
 }
 
 /// Returns the disk state that `peer` publishes.
-pub(super) fn told(peer: &PeerState) -> DiskState {
-    let told = peer.facts.get(facts::DISK);
-    let state = DiskState::ALL.into_iter().find(|state| told.is_some_and(|t| t == state.name()));
+pub(super) fn published_disk_state(peer: &PeerState) -> DiskState {
+    let published = peer.facts.get(facts::DISK);
+    let state =
+        DiskState::ALL.into_iter().find(|state| published.is_some_and(|t| t == state.name()));
     state.unwrap_or_default()
 }
 
@@ -79,55 +82,58 @@ impl Node {
 
     /// Returns the worker that checks the disks periodically and publishes their state.
     pub(super) fn disk_watcher(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, Option<DiskState>, Fullness)> = |(node, before, fullness)| {
-            async move {
-                let node = node.upgrade()?;
-                let state = node.look_at_disk(fullness);
-                if before.replace(state) != Some(state) {
-                    node.membership.gossip().publish(facts::DISK, state.name().to_owned());
-                    note(state);
+        let step: Step<(Weak<Self>, Option<DiskState>, FullDiskDetector)> =
+            |(node, previous, fullness)| {
+                async move {
+                    let node = node.upgrade()?;
+                    let state = node.check_disk(fullness);
+                    if previous.replace(state) != Some(state) {
+                        node.membership.gossip().publish(facts::DISK, state.name().to_owned());
+                        record_state_change(state);
+                    }
+                    // Every node needs this count, because the replicas of an object's metadata reclaim
+                    // its space, and they may not include the full node.
+                    let is_full = |peer: &PeerState| {
+                        peer.liveness == Liveness::Up
+                            && published_disk_state(peer) == DiskState::Full
+                    };
+                    let full_nodes = node.peers().into_iter().filter(is_full).count();
+                    node.blobs.segments().set_full_nodes(full_nodes);
+                    Some(NextStep::after(CHECK_INTERVAL))
                 }
-                // Every node needs this count, because the replicas of an object's metadata reclaim
-                // its space, and they may not include the full node.
-                let is_full = |peer: &PeerState| {
-                    peer.liveness == Liveness::Up && told(peer) == DiskState::Full
-                };
-                let full_nodes = node.peers().into_iter().filter(is_full).count();
-                node.blobs.segments().set_full_nodes(full_nodes);
-                Some(NextStep::after(LOOK_EVERY))
-            }
-            .boxed()
-        };
+                .boxed()
+            };
         Worker::new(
             "disk",
             NextStep::now(),
-            (Arc::downgrade(self), None, Fullness::default()),
+            (Arc::downgrade(self), None, FullDiskDetector::default()),
             step,
         )
     }
 
     /// Returns the directory that recently rejected a client write, unless space has been freed
     /// since.
-    fn recently_full(&self, fullness: &mut Fullness) -> Option<PathBuf> {
+    fn recently_full(&self, fullness: &mut FullDiskDetector) -> Option<PathBuf> {
         let segments = self.blobs.segments();
         let DiskSpace { free, total } = segments.space().ok()?;
-        let figures = segments.figures();
-        let reclaimable = figures.bytes.saturating_sub(figures.live_bytes);
+        let stats = segments.figures();
+        let reclaimable = stats.bytes.saturating_sub(stats.live_bytes);
         let usage =
             Usage { occupied: total.saturating_sub(free).saturating_sub(reclaimable), total };
         let now = self.seams.clock.monotonic();
         fullness.observe(segments.take_rejection(), usage, now).map(Path::to_owned)
     }
 
-    fn look_at_disk(&self, fullness: &mut Fullness) -> DiskState {
+    fn check_disk(&self, fullness: &mut FullDiskDetector) -> DiskState {
         let segments = self.blobs.segments();
         let measured = segments.measure_headroom();
-        self.look_at_disks();
-        let room = measured.and_then(|()| segments.check_room_for_rows(0));
-        let room = room.and_then(|()| segments.check_headroom(0));
+        self.refresh_disk_state();
+        let space_check = measured.and_then(|()| segments.check_room_for_rows(0));
+        let space_check = space_check.and_then(|()| segments.check_headroom(0));
         let rejected = self.recently_full(fullness);
-        let room = room.and(rejected.map_or(Ok(()), |path| Err(StoreError::Full { path })));
-        let directory = match &room {
+        let space_check =
+            space_check.and(rejected.map_or(Ok(()), |path| Err(StoreError::Full { path })));
+        let directory = match &space_check {
             Err(StoreError::Full { path }) => Some(path.display().to_string()),
             _ => None,
         };
@@ -136,13 +142,13 @@ impl Node {
         // Compare the disk of the tables with the total of all data disks, and use the fuller of
         // the two.
         let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
-        let tightest =
+        let fullest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
-        judge(self.stopped_disk().as_ref(), room, tightest)
+        classify(self.stopped_disk().as_ref(), space_check, fullest)
     }
 }
 
-fn note(state: DiskState) {
+fn record_state_change(state: DiskState) {
     STOPPED.set(i64::from(state == DiskState::Stopped));
     match state {
         // The code that rejects client writes already logs a full disk.
@@ -158,27 +164,30 @@ fn note(state: DiskState) {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{judge, told};
+    use super::{classify, published_disk_state};
     use crate::admin::DiskState;
     use crate::membership::{Liveness, PeerState};
     use crate::store::{DiskSpace, StoreError};
     use crate::types::NodeId;
 
     #[test]
-    fn a_disk_that_failed_is_stopped_however_much_room_it_has() {
+    fn failed_disk_is_stopped_regardless_of_free_space() {
         let space = |free| Some(DiskSpace { free, total: 1 << 40 });
         let full = || Err(StoreError::Full { path: "data".into() });
 
-        assert_eq!(judge(Some(&StoreError::Stopping), Ok(()), space(1 << 39)), DiskState::Stopped);
-        assert_eq!(judge(Some(&StoreError::Stopping), full(), None), DiskState::Stopped);
-        assert_eq!(judge(None, Ok(()), space(1 << 39)), DiskState::Ok);
-        assert_eq!(judge(None, Ok(()), space(1 << 36)), DiskState::NearFull);
-        assert_eq!(judge(None, full(), space(1 << 20)), DiskState::Full);
-        assert_eq!(judge(None, Err(StoreError::Stopping), None), DiskState::Ok);
+        assert_eq!(
+            classify(Some(&StoreError::Stopping), Ok(()), space(1 << 39)),
+            DiskState::Stopped
+        );
+        assert_eq!(classify(Some(&StoreError::Stopping), full(), None), DiskState::Stopped);
+        assert_eq!(classify(None, Ok(()), space(1 << 39)), DiskState::Ok);
+        assert_eq!(classify(None, Ok(()), space(1 << 36)), DiskState::NearFull);
+        assert_eq!(classify(None, full(), space(1 << 20)), DiskState::Full);
+        assert_eq!(classify(None, Err(StoreError::Stopping), None), DiskState::Ok);
     }
 
     #[test]
-    fn a_peer_is_believed_what_it_says_of_its_disk() {
+    fn peer_disk_state_is_read_from_gossip() {
         let peer = |facts| PeerState {
             node: NodeId::from_bytes([1; 16]),
             boot: 1,
@@ -189,10 +198,10 @@ mod tests {
 
         for state in DiskState::ALL {
             let facts = BTreeMap::from([("disk".to_owned(), state.name().to_owned())]);
-            assert_eq!(told(&peer(facts)), state);
+            assert_eq!(published_disk_state(&peer(facts)), state);
             assert_eq!(serde_json::to_value(state).unwrap(), state.name());
         }
         // A peer publishes no state if it runs an older release or has not checked its disk yet.
-        assert_eq!(told(&peer(BTreeMap::new())), DiskState::Ok);
+        assert_eq!(published_disk_state(&peer(BTreeMap::new())), DiskState::Ok);
     }
 }
