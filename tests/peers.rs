@@ -34,12 +34,12 @@ const BREAK: ServiceId = ServiceId(6);
 const LONG: ServiceId = ServiceId(7);
 
 /// Task spawner that records the names of bulk tasks.
-struct NotedTasks {
+struct RecordingTasks {
     tasks: TokioTasks,
     bulk: Mutex<BTreeSet<&'static str>>,
 }
 
-impl Tasks for NotedTasks {
+impl Tasks for RecordingTasks {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         self.tasks.spawn(name, task)
     }
@@ -56,33 +56,33 @@ impl Tasks for NotedTasks {
 
 /// Frame metadata that counts incoming frames.
 #[derive(Default)]
-struct Facts {
-    heard: AtomicU64,
+struct CountingMetadata {
+    frames_received: AtomicU64,
 }
 
-impl FrameMetadata for Facts {
+impl FrameMetadata for CountingMetadata {
     fn outgoing(&self) -> (u64, u64) {
         (7, 42)
     }
 
     fn incoming(&self, _peer: NodeId, layout_version: u64, hybrid_time: u64) {
         assert_eq!((layout_version, hybrid_time), (7, 42));
-        self.heard.fetch_add(1, Ordering::Relaxed);
+        self.frames_received.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-struct Answers {
+struct TestHandler {
     clock: Arc<dyn Clock>,
     long_calls: LargeCallServer,
 }
 
 /// Returns a response that exceeds the frame size limit.
-fn long_answer(request: Message) -> Message {
+fn large_response(request: Message) -> Message {
     Message { body: request.body, attachment: pattern(5 << 20, request.attachment.len()) }
 }
 
 #[async_trait]
-impl Handler for Answers {
+impl Handler for TestHandler {
     async fn call(
         &self,
         context: RequestContext,
@@ -97,7 +97,7 @@ impl Handler for Answers {
                 Ok(request)
             }
             LARGE => Ok(Message { body: request.body, attachment: vec![9; 3 << 20].into() }),
-            LONG => Ok(inline_response(long_answer(request))),
+            LONG => Ok(inline_response(large_response(request))),
             FAIL => Err(HandlerError::Failed("the disk is full".to_owned())),
             _ => Err(HandlerError::Refused("not here".to_owned())),
         }
@@ -111,9 +111,9 @@ impl Handler for Answers {
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
         if service == LONG {
-            let taken_in = self.long_calls.take_in(&*self.clock, context, &header, stream).await;
-            let (request, caller) = taken_in?;
-            return caller.answer(long_answer(request)).await;
+            let received = self.long_calls.take_in(&*self.clock, context, &header, stream).await;
+            let (request, caller) = received?;
+            return caller.answer(large_response(request)).await;
         }
         if service == SLEEP {
             self.clock.sleep(Duration::from_secs(600)).await;
@@ -137,8 +137,8 @@ impl Handler for Answers {
 struct TestNode {
     id: NodeId,
     transport: Arc<QuicTransport>,
-    facts: Arc<Facts>,
-    tasks: Arc<NotedTasks>,
+    metadata: Arc<CountingMetadata>,
+    tasks: Arc<RecordingTasks>,
     clock: Arc<dyn Clock>,
     address: SocketAddr,
     gossip: Option<Arc<ChitchatGossip>>,
@@ -165,22 +165,32 @@ impl TestNode {
             .unwrap();
         let _inside = runtime.enter();
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-        let facts = Arc::new(Facts::default());
-        let tasks = Arc::new(NotedTasks { tasks: TokioTasks::current(), bulk: Mutex::default() });
+        let metadata = Arc::new(CountingMetadata::default());
+        let tasks =
+            Arc::new(RecordingTasks { tasks: TokioTasks::current(), bulk: Mutex::default() });
         let limits = QuicLimits { bulk_per_peer: 4, calls_per_peer: 64, ..QuicLimits::default() };
         let transport = QuicTransport::bind(
             QuicConfig { listen, identity, limits },
             Arc::clone(&clock),
             Arc::new(OsEntropy::new()),
             Arc::clone(&tasks) as Arc<dyn Tasks>,
-            Arc::clone(&facts) as Arc<dyn FrameMetadata>,
+            Arc::clone(&metadata) as Arc<dyn FrameMetadata>,
         )
         .unwrap();
         let long_calls = LargeCallServer::default();
-        transport.serve(Arc::new(Answers { clock: Arc::clone(&clock), long_calls }));
+        transport.serve(Arc::new(TestHandler { clock: Arc::clone(&clock), long_calls }));
         let address = loopback(transport.local_address().unwrap().port());
         drop(_inside);
-        Self { id, transport, facts, tasks, clock, address, gossip: None, runtime: Some(runtime) }
+        Self {
+            id,
+            transport,
+            metadata,
+            tasks,
+            clock,
+            address,
+            gossip: None,
+            runtime: Some(runtime),
+        }
     }
 
     fn pair() -> (Self, Self) {
@@ -189,7 +199,7 @@ impl TestNode {
         (first, second)
     }
 
-    fn soon(&self) -> Monotonic {
+    fn deadline(&self) -> Monotonic {
         deadline_in(&*self.clock, Duration::from_secs(10))
     }
 
@@ -202,7 +212,7 @@ impl TestNode {
     }
 
     fn call(&self, to: &Self, service: ServiceId, request: Message) -> Result<Message, PeerError> {
-        self.run(self.transport.call(to.id, service, request, self.soon()))
+        self.run(self.transport.call(to.id, service, request, self.deadline()))
     }
 
     fn join(&mut self, boot: u32, seeds: Vec<SocketAddr>) {
@@ -222,15 +232,19 @@ impl TestNode {
         self.gossip = Some(self.run(starting).unwrap());
     }
 
-    /// Waits until the gossip state satisfies `met`. Returns false if `limit` expires first.
-    fn sees(&self, limit: Duration, met: impl Fn(&BTreeMap<NodeId, Liveness>) -> bool) -> bool {
+    /// Waits until the gossip state satisfies `condition`. Returns false if `limit` expires first.
+    fn wait_for_gossip(
+        &self,
+        limit: Duration,
+        condition: impl Fn(&BTreeMap<NodeId, Liveness>) -> bool,
+    ) -> bool {
         let gossip = self.gossip.as_ref().expect("gossip has been started");
         let mut changes = gossip.changes();
         let deadline = deadline_in(&*self.clock, limit);
         let waiting = async {
             loop {
                 let peers = gossip.peers().into_iter().map(|peer| (peer.node, peer.liveness));
-                if met(&peers.collect()) {
+                if condition(&peers.collect()) {
                     return;
                 }
                 changes.changed().await.unwrap();
@@ -260,32 +274,32 @@ fn pattern(length: usize, seed: usize) -> Bytes {
 }
 
 #[test]
-fn a_request_is_answered_with_its_attachment_and_the_facts_of_both() {
+fn call_carries_attachment_and_frame_metadata() {
     let (first, second) = TestNode::pair();
     for length in [0, 1, 5_000, 20 << 10, 40 << 10, 300 << 10, (4 << 20) - 6] {
         let request =
             Message { body: Bytes::from_static(b"body-1"), attachment: pattern(length, 3) };
 
-        let answer = first.call(&second, ECHO, request.clone()).unwrap();
+        let response = first.call(&second, ECHO, request.clone()).unwrap();
 
-        assert_eq!(answer, request);
+        assert_eq!(response, request);
     }
-    assert!(first.facts.heard.load(Ordering::Relaxed) >= 7);
-    assert!(second.facts.heard.load(Ordering::Relaxed) >= 7);
+    assert!(first.metadata.frames_received.load(Ordering::Relaxed) >= 7);
+    assert!(second.metadata.frames_received.load(Ordering::Relaxed) >= 7);
     assert!(first.run(async { first.transport.round_trip(second.id) }).is_some());
 }
 
 #[test]
-fn a_large_answer_to_a_small_request_arrives() {
+fn small_request_can_have_large_response() {
     let (first, second) = TestNode::pair();
 
-    let answer = first.call(&second, LARGE, b"x".to_vec().into()).unwrap();
+    let response = first.call(&second, LARGE, b"x".to_vec().into()).unwrap();
 
-    assert_eq!(answer.attachment.len(), 3 << 20);
+    assert_eq!(response.attachment.len(), 3 << 20);
 }
 
 #[test]
-fn a_handlers_words_reach_the_caller() {
+fn handler_error_reaches_caller() {
     let (first, second) = TestNode::pair();
 
     let refused = first.call(&second, REFUSE, Message::default()).unwrap_err();
@@ -297,7 +311,7 @@ fn a_handlers_words_reach_the_caller() {
 }
 
 #[test]
-fn many_callers_share_a_connection_and_the_surplus_is_refused_as_busy() {
+fn calls_beyond_limit_are_rejected_as_busy() {
     let (first, second) = TestNode::pair();
     let deadline = first.within(1_500);
 
@@ -321,13 +335,16 @@ fn a_caller_stops_waiting_at_its_deadline() {
     let calling = first.transport.call(second.id, SLEEP, Message::default(), first.within(200));
     let error = first.run(calling).unwrap_err();
 
-    let took = first.clock.monotonic().since(before);
+    let elapsed = first.clock.monotonic().since(before);
     assert!(matches!(error, PeerError::TimedOut { .. }), "{error}");
-    assert!(took >= Duration::from_millis(190) && took < Duration::from_secs(1), "{took:?}");
+    assert!(
+        elapsed >= Duration::from_millis(190) && elapsed < Duration::from_secs(1),
+        "{elapsed:?}"
+    );
 }
 
 #[test]
-fn an_oversized_request_is_refused_before_it_is_sent() {
+fn oversized_request_is_rejected_before_sending() {
     let (first, second) = TestNode::pair();
     let request = Message { body: Bytes::new(), attachment: vec![0; (4 << 20) + 1].into() };
 
@@ -337,28 +354,29 @@ fn an_oversized_request_is_refused_before_it_is_sent() {
 }
 
 #[test]
-fn what_no_frame_holds_arrives_all_the_same() {
+fn large_call_exceeds_frame_limit() {
     let (first, second) = TestNode::pair();
     for length in [0, 5 << 20] {
         let (body, attachment) = (Bytes::from_static(b"body"), pattern(length, 3));
         let request = Message { body, attachment };
         let (transport, clock, to) = (&*first.transport, &*first.clock, (second.id, LONG));
 
-        let calling = call_large(transport, clock, to, request.clone(), first.soon());
+        let calling = call_large(transport, clock, to, request.clone(), first.deadline());
 
-        assert_eq!(first.run(calling).unwrap(), long_answer(request), "{length}");
+        assert_eq!(first.run(calling).unwrap(), large_response(request), "{length}");
     }
 }
 
 #[test]
-fn an_unreachable_peer_fails_soon_and_then_at_once() {
+fn unreachable_peer_fails_fast_during_backoff() {
     let first = TestNode::start(1, SECRET, 0);
     let silent = UdpSocket::bind(loopback(0)).unwrap();
-    let nobody = NodeId::from_bytes([9; 16]);
-    let call = || first.run(first.transport.call(nobody, ECHO, Message::default(), first.soon()));
+    let absent = NodeId::from_bytes([9; 16]);
+    let call =
+        || first.run(first.transport.call(absent, ECHO, Message::default(), first.deadline()));
 
     let unknown = call().unwrap_err();
-    first.transport.learn(nobody, silent.local_addr().unwrap());
+    first.transport.learn(absent, silent.local_addr().unwrap());
     let before = first.clock.monotonic();
     let dialled = call().unwrap_err();
     let dial = first.clock.monotonic().since(before);
@@ -383,7 +401,7 @@ fn a_node_does_not_call_itself() {
 }
 
 #[test]
-fn a_taken_port_is_named() {
+fn bind_error_contains_address() {
     let first = TestNode::start(1, SECRET, 0);
     let secret = ClusterSecret::parse(SECRET).unwrap();
     let identity = PeerIdentity::derive(&secret, NodeId::from_bytes([2; 16])).unwrap();
@@ -391,9 +409,9 @@ fn a_taken_port_is_named() {
 
     let result = first.run(async {
         let tasks = Arc::new(TokioTasks::current());
-        let facts = Arc::new(Facts::default());
+        let metadata = Arc::new(CountingMetadata::default());
         let clock = Arc::clone(&first.clock);
-        QuicTransport::bind(config, clock, Arc::new(OsEntropy::new()), tasks, facts)
+        QuicTransport::bind(config, clock, Arc::new(OsEntropy::new()), tasks, metadata)
     });
 
     let error = result.err().expect("the port is in use");
@@ -401,7 +419,7 @@ fn a_taken_port_is_named() {
 }
 
 #[test]
-fn both_ends_do_the_work_of_large_requests_among_bulk_and_of_no_others() {
+fn only_large_requests_use_bulk_runtime() {
     let (first, second) = TestNode::pair();
     let call = |length| {
         let request = Message { body: Bytes::new(), attachment: pattern(length, 1) };
@@ -418,11 +436,11 @@ fn both_ends_do_the_work_of_large_requests_among_bulk_and_of_no_others() {
 }
 
 #[test]
-fn short_transfers_go_beside_small_requests_as_long_as_they_are_few() {
+fn short_transfers_use_control_connection_within_budget() {
     let (first, second) = TestNode::pair();
     let open = || {
         let bytes = ByteCount::kib(256);
-        first.run(first.transport.open_for(bytes, second.id, ECHO, "x".into(), first.soon()))
+        first.run(first.transport.open_for(bytes, second.id, ECHO, "x".into(), first.deadline()))
     };
 
     let mut stream = open().unwrap();
@@ -437,7 +455,7 @@ fn short_transfers_go_beside_small_requests_as_long_as_they_are_few() {
 
 /// Starts a UDP relay to `node` for a single client and returns its address. The relay delays each
 /// packet by `delay`.
-fn far_from(node: &TestNode, delay: Duration) -> SocketAddr {
+fn delayed_relay(node: &TestNode, delay: Duration) -> SocketAddr {
     let socket = Arc::new(node.run(tokio::net::UdpSocket::bind(loopback(0))).unwrap());
     let (address, behind) = (socket.local_addr().unwrap(), node.address);
     let (clock, tasks) = (Arc::clone(&node.clock), Arc::clone(&node.tasks));
@@ -460,9 +478,9 @@ fn far_from(node: &TestNode, delay: Duration) -> SocketAddr {
 }
 
 /// Returns how many full MiB `first` can send on a transfer that `second` does not read.
-fn mebibytes_on_their_way(first: &TestNode, second: &TestNode) -> usize {
+fn mebibytes_in_flight(first: &TestNode, second: &TestNode) -> usize {
     first.run(async {
-        let opening = first.transport.open(second.id, SLEEP, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, SLEEP, Bytes::new(), first.deadline());
         let (mut stream, piece, mut sent) = (opening.await.unwrap(), pattern(1 << 20, 1), 0);
         while let Some(taken) =
             timeout_at(&*first.clock, first.within(300), stream.sender.send(piece.clone())).await
@@ -475,7 +493,7 @@ fn mebibytes_on_their_way(first: &TestNode, second: &TestNode) -> usize {
 }
 
 #[test]
-fn a_transfer_to_a_near_peer_has_less_than_two_mebibytes_on_their_way() {
+fn near_peer_window_is_two_mebibytes() {
     let (first, second) = TestNode::pair();
     let is_known_to_be_near = |_| {
         first.call(&second, ECHO, Message::default()).unwrap();
@@ -484,31 +502,31 @@ fn a_transfer_to_a_near_peer_has_less_than_two_mebibytes_on_their_way() {
     // On a busy machine, the first RTT samples may be high.
     let _ever = (0..1_000).any(is_known_to_be_near);
 
-    assert_eq!(mebibytes_on_their_way(&first, &second), 1);
+    assert_eq!(mebibytes_in_flight(&first, &second), 1);
 }
 
 #[test]
-fn a_transfer_to_a_far_peer_has_nearly_eight_mebibytes_on_their_way_whoever_dialled() {
+fn far_peer_window_is_eight_mebibytes_in_both_directions() {
     for is_dialled_by_sender in [true, false] {
         let (first, second) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
-        first.transport.learn(second.id, far_from(&second, Duration::from_millis(5)));
+        first.transport.learn(second.id, delayed_relay(&second, Duration::from_millis(5)));
         let large = Message { body: Bytes::new(), attachment: pattern(300 << 10, 1) };
         first.call(&second, ECHO, large).unwrap();
 
         let (from, to) = if is_dialled_by_sender { (&first, &second) } else { (&second, &first) };
 
-        assert_eq!(mebibytes_on_their_way(from, to), 7);
+        assert_eq!(mebibytes_in_flight(from, to), 7);
     }
 }
 
 #[test]
-fn bulk_travels_both_ways_unharmed() {
+fn bulk_data_round_trips() {
     let (first, second) = TestNode::pair();
     let pieces = 64;
     let header = Bytes::from_static(b"header");
 
     let received = first.run(async {
-        let opening = first.transport.open(second.id, ECHO, header.clone(), first.soon());
+        let opening = first.transport.open(second.id, ECHO, header.clone(), first.deadline());
         let BulkStream { mut sender, mut receiver } = opening.await.unwrap();
         let sending = async {
             for number in 0..pieces {
@@ -536,7 +554,7 @@ fn a_handlers_failure_ends_a_transfer_with_its_reason() {
     let (first, second) = TestNode::pair();
 
     let error = first.run(async {
-        let opening = first.transport.open(second.id, FAIL, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, FAIL, Bytes::new(), first.deadline());
         let mut stream = opening.await.unwrap();
         stream.sender.send(pattern(100, 1)).await.unwrap();
         stream.receiver.next().await.unwrap();
@@ -547,11 +565,11 @@ fn a_handlers_failure_ends_a_transfer_with_its_reason() {
 }
 
 #[test]
-fn a_transfer_that_the_other_side_dropped_is_broken_and_not_finished() {
+fn dropped_transfer_is_reported_as_aborted() {
     let (first, second) = TestNode::pair();
 
     let error = first.run(async {
-        let opening = first.transport.open(second.id, BREAK, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, BREAK, Bytes::new(), first.deadline());
         let mut stream = opening.await.unwrap();
         stream.sender.send(pattern(100, 1)).await.unwrap();
         loop {
@@ -571,7 +589,7 @@ fn a_sender_dropped_midway_is_an_error_at_the_receiver() {
     let (first, second) = TestNode::pair();
 
     let error = first.run(async {
-        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.deadline());
         let BulkStream { mut sender, mut receiver } = opening.await.unwrap();
         receiver.next().await.unwrap();
         sender.send(pattern(100, 1)).await.unwrap();
@@ -588,13 +606,13 @@ fn a_sender_dropped_midway_is_an_error_at_the_receiver() {
 }
 
 #[test]
-fn transfers_beyond_the_limit_are_refused_and_control_does_not_wait() {
+fn excess_transfers_are_rejected_without_blocking_control() {
     let (first, second) = TestNode::pair();
 
     first.run(async {
         let mut stuck = Vec::new();
         for _ in 0..4 {
-            let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());
+            let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.deadline());
             let mut stream = opening.await.unwrap();
             stream.receiver.next().await.unwrap();
             // The echo is never read, so both windows fill and the transfer stalls.
@@ -603,7 +621,7 @@ fn transfers_beyond_the_limit_are_refused_and_control_does_not_wait() {
             assert!(timeout_at(&*first.clock, deadline, filling).await.is_none());
             stuck.push(stream);
         }
-        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.deadline());
         let refused = opening.await.unwrap().receiver.next().await.unwrap_err();
         let calling = first.transport.call(second.id, ECHO, Message::default(), first.within(500));
 
@@ -626,16 +644,16 @@ fn a_peer_that_restarts_on_its_port_is_found_again() {
     let again = first.call(&second, ECHO, b"again".to_vec().into());
 
     assert_eq!(again.unwrap().body, b"again"[..]);
-    let took = first.clock.monotonic().since(before);
-    assert!(took < Duration::from_secs(3), "the call waited for the idle timeout: {took:?}");
+    let elapsed = first.clock.monotonic().since(before);
+    assert!(elapsed < Duration::from_secs(3), "the call waited for the idle timeout: {elapsed:?}");
 }
 
 #[test]
-fn a_request_under_way_when_its_peer_restarts_is_lost() {
+fn in_flight_request_is_lost_on_peer_restart() {
     let (first, second) = TestNode::pair();
     first.call(&second, ECHO, Message::default()).unwrap();
     let transport = Arc::clone(&first.transport);
-    let (peer, deadline) = (second.id, first.soon());
+    let (peer, deadline) = (second.id, first.deadline());
     let handle = first.runtime.as_ref().unwrap().handle().clone();
     let waiting = std::thread::Builder::new()
         .spawn(move || handle.block_on(transport.call(peer, SLEEP, Message::default(), deadline)));
@@ -650,7 +668,7 @@ fn a_request_under_way_when_its_peer_restarts_is_lost() {
 }
 
 #[test]
-fn another_cluster_secret_is_refused_both_ways() {
+fn secret_mismatch_is_rejected_in_both_directions() {
     let first = TestNode::start(1, SECRET, 0);
     let other = TestNode::start(2, "a secret of quite another cluster", 0);
     for (caller, callee) in [(&first, &other), (&other, &first)] {
@@ -669,16 +687,17 @@ fn a_node_is_known_by_its_certificate_and_not_by_its_address() {
     let third = NodeId::from_bytes([3; 16]);
     first.transport.learn(third, second.address);
 
-    let error =
-        first.run(first.transport.call(third, ECHO, Message::default(), first.soon())).unwrap_err();
-    let node = first.run(first.transport.identify(second.address, first.soon())).unwrap();
+    let error = first
+        .run(first.transport.call(third, ECHO, Message::default(), first.deadline()))
+        .unwrap_err();
+    let node = first.run(first.transport.identify(second.address, first.deadline())).unwrap();
 
     assert!(error.to_string().contains("a different node"), "{error}");
     assert_eq!(node, second.id);
 }
 
 #[test]
-fn a_peer_that_can_call_and_not_be_called_takes_large_requests_too() {
+fn large_request_reaches_peer_with_unreachable_advertised_address() {
     let (first, second) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
     second.transport.learn(first.id, first.address);
     second.call(&first, ECHO, Message::default()).unwrap();
@@ -686,9 +705,9 @@ fn a_peer_that_can_call_and_not_be_called_takes_large_requests_too() {
     first.transport.learn(second.id, silent.local_addr().unwrap());
     let request = Message { body: Bytes::new(), attachment: pattern(300 << 10, 3) };
 
-    let answer = first.call(&second, ECHO, request.clone()).unwrap();
+    let response = first.call(&second, ECHO, request.clone()).unwrap();
 
-    assert_eq!(answer, request);
+    assert_eq!(response, request);
 }
 
 #[test]
@@ -711,11 +730,11 @@ fn random_bytes_at_the_port_change_nothing() {
 }
 
 #[test]
-fn both_may_dial_at_once() {
+fn simultaneous_dials_succeed() {
     let (first, second) = TestNode::pair();
     second.transport.learn(first.id, first.address);
-    let forth = first.transport.call(second.id, ECHO, Message::default(), first.soon());
-    let back = second.transport.call(first.id, ECHO, Message::default(), second.soon());
+    let forth = first.transport.call(second.id, ECHO, Message::default(), first.deadline());
+    let back = second.transport.call(first.id, ECHO, Message::default(), second.deadline());
 
     let (forth, back) = first.run(futures_util::future::join(forth, back));
 
@@ -727,7 +746,7 @@ fn both_may_dial_at_once() {
 }
 
 #[test]
-fn three_nodes_meet_and_notice_a_death_a_return_and_a_fact() {
+fn gossip_propagates_values_crashes_and_restarts() {
     let mut nodes: Vec<_> = (1..=3).map(|number| TestNode::start(number, SECRET, 0)).collect();
     let seeds: Vec<_> = nodes.iter().map(|node| node.address).collect();
     for node in &mut nodes {
@@ -738,14 +757,14 @@ fn three_nodes_meet_and_notice_a_death_a_return_and_a_fact() {
         peers.len() == 3 && peers.values().all(|liveness| *liveness == Liveness::Up)
     };
     for node in &nodes {
-        assert!(node.sees(limit, all_up), "not all nodes were discovered");
+        assert!(node.wait_for_gossip(limit, all_up), "not all nodes were discovered");
     }
     // Gossip has passed the peers' addresses to the transport.
     nodes[0].call(&nodes[2], ECHO, Message::default()).unwrap();
     nodes[0].gossip.as_ref().unwrap().publish("zone", "z1".to_owned());
-    let told =
+    let zone_of =
         |node: &TestNode| node.gossip.as_ref().unwrap().peers()[0].facts.get("zone").cloned();
-    let fact = nodes[1].sees(limit, |_| told(&nodes[1]).is_some());
+    let fact = nodes[1].wait_for_gossip(limit, |_| zone_of(&nodes[1]).is_some());
     assert!(fact, "the published value did not arrive");
 
     let dead = nodes[2].id;
@@ -753,14 +772,14 @@ fn three_nodes_meet_and_notice_a_death_a_return_and_a_fact() {
 
     let noticed = |peers: &BTreeMap<_, _>| peers.get(&dead) == Some(&Liveness::Down);
     assert!(
-        nodes[0].sees(limit, noticed) && nodes[1].sees(limit, noticed),
+        nodes[0].wait_for_gossip(limit, noticed) && nodes[1].wait_for_gossip(limit, noticed),
         "the crash was not detected"
     );
 
     let mut back = TestNode::start(3, SECRET, port);
     back.join(2, seeds);
     assert!(
-        nodes[0].sees(limit, all_up) && back.sees(limit, all_up),
+        nodes[0].wait_for_gossip(limit, all_up) && back.wait_for_gossip(limit, all_up),
         "the restart was not detected"
     );
     let boots = nodes[0].gossip.as_ref().unwrap().peers().into_iter().map(|peer| peer.boot);
@@ -768,7 +787,7 @@ fn three_nodes_meet_and_notice_a_death_a_return_and_a_fact() {
 }
 
 #[test]
-fn a_copy_of_a_node_that_has_ended_leaves_the_node_itself_up() {
+fn original_node_stays_up_after_clone_stops() {
     let mut nodes: Vec<_> = (1..=2).map(|number| TestNode::start(number, SECRET, 0)).collect();
     let seeds: Vec<_> = nodes.iter().map(|node| node.address).collect();
     for node in &mut nodes {
@@ -778,8 +797,9 @@ fn a_copy_of_a_node_that_has_ended_leaves_the_node_itself_up() {
         let peers = nodes[0].gossip.as_ref().unwrap().peers();
         peers.get(1).map(|peer| (peer.boot, peer.liveness))
     };
-    let shows =
-        |boot| nodes[0].sees(Duration::from_secs(5), |_| shown() == Some((boot, Liveness::Up)));
+    let shows = |boot| {
+        nodes[0].wait_for_gossip(Duration::from_secs(5), |_| shown() == Some((boot, Liveness::Up)))
+    };
     assert!(shows(1));
 
     let mut copy = TestNode::start(2, SECRET, 0);
@@ -791,7 +811,7 @@ fn a_copy_of_a_node_that_has_ended_leaves_the_node_itself_up() {
 }
 
 #[test]
-fn a_node_that_listens_for_both_families_and_its_ipv4_peer_hear_each_other() {
+fn dual_stack_node_communicates_with_ipv4_peer() {
     let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
     for listen in [loopback(0), everywhere] {
         let mut first = TestNode::start_on(everywhere, 1, SECRET);
@@ -805,9 +825,12 @@ fn a_node_that_listens_for_both_families_and_its_ipv4_peer_hear_each_other() {
             peers.len() == 2 && peers.values().all(|liveness| *liveness == Liveness::Up)
         };
         let limit = Duration::from_secs(5);
-        assert!(first.sees(limit, both_up), "the first node did not discover the node on {listen}");
         assert!(
-            second.sees(limit, both_up),
+            first.wait_for_gossip(limit, both_up),
+            "the first node did not discover the node on {listen}"
+        );
+        assert!(
+            second.wait_for_gossip(limit, both_up),
             "the node on {listen} did not discover the first node"
         );
         first.call(&second, ECHO, Message::default()).unwrap();
@@ -815,15 +838,15 @@ fn a_node_that_listens_for_both_families_and_its_ipv4_peer_hear_each_other() {
     }
 }
 
-/// Builds a gossip message in chitchat's wire format that lists `lives` incarnations of another
+/// Builds a gossip message in chitchat's wire format that lists `incarnations` incarnations of another
 /// node.
-fn gossip_of(lives: u16) -> Bytes {
-    let mut bytes = [45_139_u16.to_le_bytes(), [0, 0], lives.to_le_bytes()].concat();
-    for life in 0..lives {
+fn gossip_of(incarnations: u16) -> Bytes {
+    let mut bytes = [45_139_u16.to_le_bytes(), [0, 0], incarnations.to_le_bytes()].concat();
+    for incarnation in 0..incarnations {
         let name = NodeId::from_bytes([9; 16]).to_string();
         bytes.extend((name.len() as u16).to_le_bytes());
         bytes.extend(name.as_bytes());
-        bytes.extend(u64::from(life).to_le_bytes());
+        bytes.extend(u64::from(incarnation).to_le_bytes());
         bytes.extend([4, 127, 0, 0, 1, 1, 0]);
         bytes.extend([1_u64, 0, 0].iter().flat_map(|version| version.to_le_bytes()));
     }
@@ -834,16 +857,16 @@ fn gossip_of(lives: u16) -> Bytes {
 }
 
 #[test]
-fn a_node_is_told_that_its_gossip_has_ended() {
+fn gossip_termination_is_reported() {
     let (mut node, peer) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
     node.join(1, Vec::new());
     peer.transport.learn(node.id, node.address);
     peer.call(&node, ECHO, Message::default()).unwrap();
     let mut ended = node.gossip.as_ref().unwrap().ended();
-    let mut send_until = |lives: u16, limit: Duration| {
+    let mut send_until = |incarnations: u16, limit: Duration| {
         let deadline = deadline_in(&*node.clock, limit);
         while ended.borrow().is_none() && node.clock.monotonic() < deadline {
-            peer.transport.send_gossip(node.address, gossip_of(lives));
+            peer.transport.send_gossip(node.address, gossip_of(incarnations));
             node.run(node.clock.sleep(Duration::from_millis(100)));
         }
         ended.borrow_and_update().clone()
@@ -854,14 +877,14 @@ fn a_node_is_told_that_its_gossip_has_ended() {
 }
 
 #[test]
-fn a_node_that_pauses_for_a_second_is_not_taken_for_dead() {
+fn one_second_pause_does_not_mark_node_down() {
     let mut nodes: Vec<_> = (1..=2).map(|number| TestNode::start(number, SECRET, 0)).collect();
     let seeds: Vec<_> = nodes.iter().map(|node| node.address).collect();
     for node in &mut nodes {
         node.join(1, seeds.clone());
     }
     let up = |peers: &BTreeMap<_, _>| peers.values().filter(|it| **it == Liveness::Up).count() == 2;
-    assert!(nodes.iter().all(|node| node.sees(Duration::from_secs(3), up)));
+    assert!(nodes.iter().all(|node| node.wait_for_gossip(Duration::from_secs(3), up)));
 
     // Blocking the only worker thread pauses the entire node.
     let tasks = nodes[1].run(async { TokioTasks::current() });
@@ -877,13 +900,13 @@ fn a_node_that_pauses_for_a_second_is_not_taken_for_dead() {
 
     let down = |peers: &BTreeMap<_, _>| peers.values().any(|it| *it == Liveness::Down);
     assert!(
-        !nodes[0].sees(Duration::from_millis(2_500), down),
+        !nodes[0].wait_for_gossip(Duration::from_millis(2_500), down),
         "the paused node was marked as down"
     );
 }
 
 /// Returns the user and system CPU time of this process.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let ticks: u64 = stat
         .rsplit(')')
@@ -907,13 +930,13 @@ fn measure_calls_and_bulk() {
     first.run(first.clock.sleep(Duration::from_millis(1_000)));
     for (length, callers) in [(256, 1), (256, 64), (4_096, 64)] {
         let rounds = 60_000 / if callers == 1 { 6 } else { 1 } / callers;
-        let (wall, processor) = (first.clock.monotonic(), processor_time());
+        let (wall, cpu) = (first.clock.monotonic(), cpu_time());
         first.run(async {
             let request = Message { body: pattern(length, 1), attachment: Bytes::new() };
             let caller = || async {
                 for _ in 0..rounds {
                     let calling =
-                        first.transport.call(second.id, ECHO, request.clone(), first.soon());
+                        first.transport.call(second.id, ECHO, request.clone(), first.deadline());
                     calling.await.unwrap();
                 }
             };
@@ -921,11 +944,11 @@ fn measure_calls_and_bulk() {
         });
         let calls = (rounds * callers) as f64;
         let wall = first.clock.monotonic().since(wall).as_secs_f64();
-        let processor = (processor_time() - processor).as_secs_f64();
+        let cpu = (cpu_time() - cpu).as_secs_f64();
         println!(
             "{length} B, concurrency {callers}: {:.0} calls/s, {:.1} us CPU per call",
             calls / wall,
-            processor / calls * 1e6
+            cpu / calls * 1e6
         );
     }
     measure_bulk(&first, &second);
@@ -933,12 +956,12 @@ fn measure_calls_and_bulk() {
 
 #[test]
 #[ignore = "benchmark"]
-fn measure_how_soon_nodes_meet_and_a_death_is_noticed() {
+fn measure_discovery_and_crash_detection() {
     for _ in 0..5 {
         let mut nodes: Vec<_> = (1..=3).map(|number| TestNode::start(number, SECRET, 0)).collect();
         let seeds: Vec<_> = nodes.iter().map(|node| node.address).collect();
         let clock = Arc::clone(&nodes[0].clock);
-        let began = clock.monotonic();
+        let started = clock.monotonic();
         for node in &mut nodes {
             node.join(1, seeds.clone());
         }
@@ -946,13 +969,13 @@ fn measure_how_soon_nodes_meet_and_a_death_is_noticed() {
         let up = |peers: &BTreeMap<_, _>| {
             peers.values().filter(|liveness| **liveness == Liveness::Up).count() == 3
         };
-        assert!(nodes.iter().all(|node| node.sees(limit, up)));
-        let met = clock.monotonic().since(began);
+        assert!(nodes.iter().all(|node| node.wait_for_gossip(limit, up)));
+        let met = clock.monotonic().since(started);
         // Give the failure detector time to collect samples.
         nodes[0].run(clock.sleep(Duration::from_secs(2)));
         nodes.pop().unwrap().kill();
         let died = clock.monotonic();
-        assert!(nodes.iter().all(|node| node.sees(limit, |peers| !up(peers))));
+        assert!(nodes.iter().all(|node| node.wait_for_gossip(limit, |peers| !up(peers))));
         println!(
             "discovery took {met:?}, crash detection took {:?}",
             clock.monotonic().since(died)
@@ -963,9 +986,9 @@ fn measure_how_soon_nodes_meet_and_a_death_is_noticed() {
 fn measure_bulk(first: &TestNode, second: &TestNode) {
     let pieces = 1_024;
     let piece = pattern(1 << 20, 1);
-    let (wall, processor) = (first.clock.monotonic(), processor_time());
+    let (wall, cpu) = (first.clock.monotonic(), cpu_time());
     first.run(async {
-        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());
+        let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.deadline());
         let BulkStream { mut sender, mut receiver } = opening.await.unwrap();
         let sending = async {
             for _ in 0..pieces {
@@ -977,10 +1000,10 @@ fn measure_bulk(first: &TestNode, second: &TestNode) {
         futures_util::future::join(sending, receiving).await;
     });
     let wall = first.clock.monotonic().since(wall).as_secs_f64();
-    let processor = (processor_time() - processor).as_secs_f64();
+    let cpu = (cpu_time() - cpu).as_secs_f64();
     let gib = 2.0 * pieces as f64 / 1024.0;
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let peak = status.lines().find(|line| line.starts_with("VmHWM")).unwrap_or_default();
     println!("peak memory of both nodes: {peak}");
-    println!("bulk: {:.2} GiB/s, {:.2} s CPU per GiB", gib / wall, processor / gib);
+    println!("bulk: {:.2} GiB/s, {:.2} s CPU per GiB", gib / wall, cpu / gib);
 }

@@ -90,7 +90,7 @@ fn a_bucket_of_format_1_keeps_the_guarantees_that_it_was_made_with() {
 }
 
 #[test]
-fn a_record_of_a_newer_release_is_refused_and_named() {
+fn newer_format_is_rejected_with_type_name() {
     let mut stored = fixture("object-inline");
     stored[0] = 0xff;
 
@@ -101,7 +101,7 @@ fn a_record_of_a_newer_release_is_refused_and_named() {
 }
 
 #[test]
-fn a_cut_record_is_damage() {
+fn truncated_record_is_rejected() {
     let stored = fixture("object-extents");
 
     for length in 0..stored.len() {

@@ -15,15 +15,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 
 use crate::client::Client;
-use crate::folder::Folder;
-use crate::place::{Place, REGION, TOKEN, Tuning};
+use crate::node_location::{NodeLocation, REGION, TOKEN, Tuning};
+use crate::run_directory::RunDirectory;
 use quorate::client::Credentials;
 
 /// Maximum time for a node to start.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
-    place: Place,
+    location: NodeLocation,
     child: Option<Child>,
 }
 
@@ -31,7 +31,7 @@ struct Node {
 #[derive(Clone, Debug)]
 pub struct Machines {
     /// The addresses and directories of each machine.
-    pub places: Vec<Place>,
+    pub places: Vec<NodeLocation>,
     /// Number of machines, counted from the first, that initialize the cluster. The other machines
     /// run as spares and are not members yet.
     pub founders: usize,
@@ -47,7 +47,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     members: Vec<usize>,
     tuning: Tuning,
-    folder: Arc<Folder>,
+    directory: Arc<RunDirectory>,
 }
 
 #[derive(Deserialize)]
@@ -62,10 +62,10 @@ impl Cluster {
     /// # Errors
     /// Returns an error if the directory cannot be written or a process cannot be started.
     pub fn start(binary: &Path, count: usize, clock: Arc<OsClock>) -> anyhow::Result<Self> {
-        let folder = Folder::make()?;
-        let places = Place::on_loopback(folder.path(), count)?;
-        let machines = Machines { places, founders: count, tuning: Tuning::Usual };
-        Self::start_at(binary, folder, machines, clock)
+        let directory = RunDirectory::make()?;
+        let locations = NodeLocation::on_loopback(directory.path(), count)?;
+        let machines = Machines { places: locations, founders: count, tuning: Tuning::Usual };
+        Self::start_at(binary, directory, machines, clock)
     }
 
     /// Starts a node on the machine of each initial member without initializing a cluster.
@@ -74,21 +74,21 @@ impl Cluster {
     /// Returns an error if the directory cannot be written or a process cannot be started.
     pub fn start_at(
         binary: &Path,
-        folder: Arc<Folder>,
-        Machines { places, founders, tuning }: Machines,
+        directory: Arc<RunDirectory>,
+        Machines { places: locations, founders: initial_members, tuning }: Machines,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
         ensure!(binary.is_file(), "server binary not found at {}", binary.display());
         let binary =
             binary.canonicalize().context("cannot resolve the path of the server binary")?;
         // Cluster initialization waits for every configured peer, so list only the initial members.
-        for (number, place) in (1..=founders).zip(&places) {
-            place.furnish(number, &places[..founders.min(places.len())], tuning)?;
+        for (number, location) in (1..=initial_members).zip(&locations) {
+            location.furnish(number, &locations[..initial_members.min(locations.len())], tuning)?;
         }
-        let nodes = places.into_iter().map(|place| Node { place, child: None }).collect();
-        let members: Vec<usize> = (1..=founders).collect();
+        let nodes = locations.into_iter().map(|location| Node { location, child: None }).collect();
+        let members: Vec<usize> = (1..=initial_members).collect();
         let own = members.clone();
-        let mut cluster = Self { binary, clock, nodes, members: own, tuning, folder };
+        let mut cluster = Self { binary, clock, nodes, members: own, tuning, directory };
         for number in members {
             cluster.start_node(number)?;
         }
@@ -101,21 +101,21 @@ impl Cluster {
     /// Returns an error if a node does not start or a command fails. The error includes the
     /// command's stderr.
     pub async fn form(&mut self, probe: &Client) -> anyhow::Result<Credentials> {
-        let founders = self.members.clone();
-        for number in &founders {
+        let initial_members = self.members.clone();
+        for number in &initial_members {
             self.wait_live(probe, *number).await?;
         }
-        let expect = founders.len().to_string();
+        let expect = initial_members.len().to_string();
         self.command(&["cluster", "init", "--expect", &expect])?;
-        for number in &founders {
+        for number in &initial_members {
             self.wait_ready(probe, *number).await?;
         }
-        let places = self.places();
-        for (number, place) in (1..).zip(&places) {
-            place.furnish(number, &places, self.tuning)?;
+        let locations = self.places();
+        for (number, location) in (1..).zip(&locations) {
+            location.furnish(number, &locations, self.tuning)?;
         }
         // Spares start only now, because they would otherwise be counted as initial members.
-        for number in founders.len() + 1..=self.nodes.len() {
+        for number in initial_members.len() + 1..=self.nodes.len() {
             self.start_node(number)?;
             self.wait_live(probe, number).await?;
         }
@@ -142,9 +142,9 @@ impl Cluster {
 
     /// Returns the locations of the members, in node order.
     #[must_use]
-    pub fn members_places(&self) -> Vec<Place> {
-        let places = (1..).zip(&self.nodes).filter(|(number, _)| self.members.contains(number));
-        places.map(|(_, node)| node.place.clone()).collect()
+    pub fn members_places(&self) -> Vec<NodeLocation> {
+        let locations = (1..).zip(&self.nodes).filter(|(number, _)| self.members.contains(number));
+        locations.map(|(_, node)| node.location.clone()).collect()
     }
 
     /// Runs a CLI command against the first member and returns its stdout.
@@ -152,8 +152,8 @@ impl Cluster {
     /// # Errors
     /// Returns an error with the command's stderr if the command fails.
     pub fn command(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let places = self.members_places();
-        let first = places.first().context("the cluster has no members")?;
+        let locations = self.members_places();
+        let first = locations.first().context("the cluster has no members")?;
         let output = Command::new(&self.binary)
             .args(arguments)
             .env("QUORATE_ADMIN_URL", format!("http://{}", first.admin))
@@ -162,8 +162,8 @@ impl Cluster {
             .output()
             .with_context(|| format!("cannot run {}", self.binary.display()))?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
-            bail!("quorate {} failed ({}): {}", arguments.join(" "), output.status, said.trim());
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            bail!("quorate {} failed ({}): {}", arguments.join(" "), output.status, stderr.trim());
         }
         String::from_utf8(output.stdout).context("the command's output is not valid UTF-8")
     }
@@ -171,13 +171,13 @@ impl Cluster {
     /// Returns the S3 endpoints of all nodes, in node order.
     #[must_use]
     pub fn endpoints(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.place.s3).collect()
+        self.nodes.iter().map(|node| node.location.s3).collect()
     }
 
     /// Returns the locations of all nodes, in node order.
     #[must_use]
-    pub fn places(&self) -> Vec<Place> {
-        self.nodes.iter().map(|node| node.place.clone()).collect()
+    pub fn places(&self) -> Vec<NodeLocation> {
+        self.nodes.iter().map(|node| node.location.clone()).collect()
     }
 
     /// Starts node `number` (1-based) unless it is already running.
@@ -190,8 +190,8 @@ impl Cluster {
         if node.child.is_some() {
             return Ok(());
         }
-        let log = File::options().create(true).append(true).open(node.place.log())?;
-        let (program, launcher) = match node.place.launcher.split_first() {
+        let log = File::options().create(true).append(true).open(node.location.log())?;
+        let (program, launcher) = match node.location.launcher.split_first() {
             Some((program, rest)) => (PathBuf::from(program), rest),
             None => (binary.clone(), &[][..]),
         };
@@ -201,8 +201,8 @@ impl Cluster {
         }
         let child = command
             .args(["server", "--config"])
-            .arg(node.place.config())
-            .envs(node.place.variables.iter().cloned())
+            .arg(node.location.config())
+            .envs(node.location.variables.iter().cloned())
             // An empty data directory means that a fault wiped it, so allow a rebuild.
             .env("QUORATE_REBUILD", "1")
             .stdin(Stdio::null())
@@ -278,7 +278,7 @@ impl Cluster {
     pub fn is_stopped(&mut self, number: usize) -> anyhow::Result<bool> {
         let node = self.node(number)?;
         let Some(child) = &node.child else { return Ok(false) };
-        Ok(state(child.id()) == Some('T'))
+        Ok(process_state(child.id()) == Some('T'))
     }
 
     fn signal(&mut self, number: usize, signal: Signal) -> anyhow::Result<()> {
@@ -309,18 +309,18 @@ impl Cluster {
 
     async fn wait_for(&mut self, probe: &Client, number: usize, path: &str) -> anyhow::Result<()> {
         let began = self.clock.monotonic();
-        let admin = self.node(number)?.place.admin;
+        let admin = self.node(number)?.location.admin;
         while !probe.probe(admin, path).await {
             let ended = match &mut self.node(number)?.child {
                 Some(child) => child.try_wait()?,
                 None => bail!("node {number} was not started"),
             };
             if let Some(status) = ended {
-                bail!("node {number} exited with {status}:\n{}", self.log_end(number)?);
+                bail!("node {number} exited with {status}:\n{}", self.log_tail(number)?);
             }
-            if self.clock.monotonic().since(began) > START_PATIENCE {
-                let log = self.log_end(number)?;
-                bail!("node {number} did not pass {path} within {START_PATIENCE:?}:\n{log}");
+            if self.clock.monotonic().since(began) > START_TIMEOUT {
+                let log = self.log_tail(number)?;
+                bail!("node {number} did not pass {path} within {START_TIMEOUT:?}:\n{log}");
             }
             self.clock.sleep(Duration::from_millis(50)).await;
         }
@@ -335,37 +335,38 @@ impl Cluster {
     /// Returns the nodes that exited unexpectedly since the last call, each with a message. These
     /// nodes can then be restarted.
     pub fn take_fallen(&mut self) -> Vec<(usize, String)> {
-        let mut fallen = Vec::new();
+        let mut unexpected_exits = Vec::new();
         for (number, node) in (1..).zip(&mut self.nodes) {
             if let Some(Ok(Some(status))) = node.child.as_mut().map(Child::try_wait) {
-                fallen.push((number, format!("node {number} exited unexpectedly with {status}")));
+                unexpected_exits
+                    .push((number, format!("node {number} exited unexpectedly with {status}")));
                 node.child = None;
             }
         }
-        fallen
+        unexpected_exits
     }
 
     /// Preserves the run directory for inspection and returns its path.
     pub fn keep_folder(&self) -> PathBuf {
-        self.folder.keep();
-        self.folder.path().to_owned()
+        self.directory.keep();
+        self.directory.path().to_owned()
     }
 
-    fn log_end(&mut self, number: usize) -> anyhow::Result<String> {
-        let text = fs::read_to_string(self.node(number)?.place.log()).unwrap_or_default();
+    fn log_tail(&mut self, number: usize) -> anyhow::Result<String> {
+        let text = fs::read_to_string(self.node(number)?.location.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().rev().take(20).collect();
         Ok(lines.into_iter().rev().collect::<Vec<_>>().join("\n"))
     }
 
     fn node(&mut self, number: usize) -> anyhow::Result<&mut Node> {
-        let place = number.checked_sub(1);
-        let node = place.and_then(|place| self.nodes.get_mut(place));
+        let index = number.checked_sub(1);
+        let node = index.and_then(|index| self.nodes.get_mut(index));
         node.with_context(|| format!("node {number} does not exist"))
     }
 }
 
 /// Returns the state letter of a process from `/proc`, or `None` if the process does not exist.
-fn state(id: u32) -> Option<char> {
+fn process_state(id: u32) -> Option<char> {
     let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     text.rsplit_once(") ")?.1.chars().next()
 }
@@ -390,11 +391,11 @@ mod tests {
 
     use quorate::env::OsClock;
 
-    use super::{Client, Cluster, state};
+    use super::{Client, Cluster, process_state};
 
     /// Creates a fake server binary that runs the shell command `line`.
-    fn stand_in(folder: &tempfile::TempDir, line: &str) -> PathBuf {
-        let path = folder.path().join("stand-in");
+    fn fake_server(directory: &tempfile::TempDir, line: &str) -> PathBuf {
+        let path = directory.path().join("stand-in");
         fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         path
@@ -410,9 +411,9 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_paused_killed_and_ended_by_their_own_id() {
-        let folder = tempfile::tempdir().unwrap();
-        let binary = stand_in(&folder, "exec sleep 600");
+    fn nodes_are_paused_and_killed_by_process_id() {
+        let directory = tempfile::tempdir().unwrap();
+        let binary = fake_server(&directory, "exec sleep 600");
         let mut cluster = Cluster::start(&binary, 3, Arc::new(OsClock::new())).unwrap();
         let all = ids(&cluster);
 
@@ -424,20 +425,20 @@ mod tests {
 
         assert!(paused && killed);
         assert!(!cluster.is_stopped(2).unwrap() && !cluster.kill(2).unwrap());
-        assert_eq!(state(all[1]), None);
+        assert_eq!(process_state(all[1]), None);
         assert!(cluster.pause(2).is_err());
         assert!(cluster.fallen().is_empty());
         cluster.start_node(2).unwrap();
         assert_eq!(ids(&cluster).len(), 3);
         let last = ids(&cluster);
         drop(cluster);
-        assert!(last.iter().all(|id| state(*id).is_none()));
+        assert!(last.iter().all(|id| process_state(*id).is_none()));
     }
 
     #[tokio::test]
-    async fn a_node_that_ends_at_its_start_is_reported_with_its_last_words() {
-        let folder = tempfile::tempdir().unwrap();
-        let binary = stand_in(&folder, "echo the disk is missing >&2; exit 3");
+    async fn startup_failure_includes_the_log_tail() {
+        let directory = tempfile::tempdir().unwrap();
+        let binary = fake_server(&directory, "echo the disk is missing >&2; exit 3");
         let clock = Arc::new(OsClock::new());
         let mut cluster = Cluster::start(&binary, 1, Arc::clone(&clock)).unwrap();
         let probe = Client::nobody(clock, Duration::from_secs(1)).unwrap();

@@ -5,14 +5,14 @@ use bytes::Bytes;
 
 /// An attempted write, which determines a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Written {
+pub struct WriteSpec {
     /// The write number, which is unique within a run.
     pub number: u64,
     /// The body length in bytes.
     pub length: usize,
 }
 
-impl Written {
+impl WriteSpec {
     /// Generates the body of this write. Bodies are unique unless they are very short.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
@@ -33,7 +33,7 @@ pub const PART_BYTES: usize = 5 << 20;
 /// A distribution of body lengths. The length is derived from the write number, so a truncated body
 /// can be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sizes {
+pub enum BodySizes {
     /// Up to 8 KiB, for values of the key-value API.
     Small,
     /// Exactly one length for each storage path, for objects that are written once and retained.
@@ -44,7 +44,7 @@ pub enum Sizes {
     Parts,
 }
 
-impl Sizes {
+impl BodySizes {
     const fn lengths(self) -> &'static [usize] {
         match self {
             Self::Small => &[16, 100, 700, 2_000, 8 * 1024],
@@ -56,12 +56,12 @@ impl Sizes {
 
     /// Returns the write with this number.
     #[must_use]
-    pub fn of(self, number: u64) -> Written {
+    pub fn of(self, number: u64) -> WriteSpec {
         let lengths = self.lengths();
         // Large bodies are rare because they are the most expensive.
-        let draw = mix(number ^ 0x51ce) % (1 << lengths.len());
-        let place = (draw | 1 << (lengths.len() - 1)).trailing_zeros() as usize;
-        Written { number, length: lengths.get(place).copied().unwrap_or_default() }
+        let random = mix(number ^ 0x51ce) % (1 << lengths.len());
+        let index = (random | 1 << (lengths.len() - 1)).trailing_zeros() as usize;
+        WriteSpec { number, length: lengths.get(index).copied().unwrap_or_default() }
     }
 
     /// Returns the number of the write that produced `bytes`.
@@ -98,35 +98,36 @@ pub const fn mix(number: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Sizes, Written};
+    use super::{BodySizes, WriteSpec};
 
     #[test]
-    fn a_write_is_recognised_by_its_bytes_and_by_nothing_less() {
+    fn only_an_intact_body_identifies_its_write() {
         for number in 1..200 {
-            let bytes = Sizes::Mixed.of(number).bytes();
+            let bytes = BodySizes::Mixed.of(number).bytes();
 
-            assert_eq!(Sizes::Mixed.recognise(&bytes), Ok(number));
-            assert!(Sizes::Mixed.recognise(&bytes[..bytes.len() - 1]).is_err());
+            assert_eq!(BodySizes::Mixed.recognise(&bytes), Ok(number));
+            assert!(BodySizes::Mixed.recognise(&bytes[..bytes.len() - 1]).is_err());
             let mut changed = bytes.to_vec();
             *changed.last_mut().unwrap() ^= 1;
-            assert!(Sizes::Mixed.recognise(&changed).is_err());
+            assert!(BodySizes::Mixed.recognise(&changed).is_err());
         }
-        assert!(Sizes::Small.recognise(b"short").is_err());
+        assert!(BodySizes::Small.recognise(b"short").is_err());
     }
 
     #[test]
     fn every_length_occurs_and_large_ones_are_rare() {
-        let lengths =
-            |length| (1..=6_400).filter(|number| Sizes::Mixed.of(*number).length == length).count();
+        let lengths = |length| {
+            (1..=6_400).filter(|number| BodySizes::Mixed.of(*number).length == length).count()
+        };
 
         assert!((3_000..3_400).contains(&lengths(64)));
         assert!((100..350).contains(&lengths(1_300 * 1024)));
     }
 
     #[test]
-    fn a_body_follows_from_its_write_and_differs_from_others() {
-        let one = Written { number: 1, length: 1_000 };
-        let other = Written { number: 2, length: 1_000 };
+    fn bodies_are_deterministic_and_unique() {
+        let one = WriteSpec { number: 1, length: 1_000 };
+        let other = WriteSpec { number: 2, length: 1_000 };
 
         assert_eq!(one.bytes(), one.bytes());
         assert_eq!(one.bytes().len(), 1_000);

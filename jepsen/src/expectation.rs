@@ -4,25 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::content::Written;
+use crate::content::WriteSpec;
 
 /// The value of a key: the body of a write, or `None` if the key is absent.
-pub type Value = Option<Written>;
+pub type Value = Option<WriteSpec>;
 
 /// The values that one key may hold.
 #[derive(Clone, Debug, Default)]
-struct Possible {
+struct PossibleValues {
     /// The last acknowledged value. A key is initially absent.
     settled: Value,
     /// Values of indeterminate operations. These values remain possible forever, because an
     /// indeterminate operation may take effect at any later time.
-    uncertain: BTreeSet<Value>,
+    indeterminate: BTreeSet<Value>,
 }
 
 /// The possible values of all keys of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Expectations {
-    keys: BTreeMap<String, Possible>,
+    keys: BTreeMap<String, PossibleValues>,
 }
 
 impl Expectations {
@@ -33,7 +33,7 @@ impl Expectations {
 
     /// Records an indeterminate write of `value` to `key`, which may take effect now or later.
     pub fn uncertain(&mut self, key: &str, value: Value) {
-        self.keys.entry(key.to_owned()).or_default().uncertain.insert(value);
+        self.keys.entry(key.to_owned()).or_default().indeterminate.insert(value);
     }
 
     /// Returns the possible value of `key` that matches `found`.
@@ -52,14 +52,14 @@ impl Expectations {
         if is_found(&possible.settled) {
             return Ok(possible.settled);
         }
-        let value = possible.uncertain.iter().find(|value| is_found(value)).copied();
+        let value = possible.indeterminate.iter().find(|value| is_found(value)).copied();
         value.ok_or_else(|| {
             let found = found.map_or_else(|| "nothing".to_owned(), describe);
             let settled = possible.settled.map_or_else(
                 || "nothing".to_owned(),
                 |w| format!("write {} of {} bytes", w.number, w.length),
             );
-            let others = possible.uncertain.len();
+            let others = possible.indeterminate.len();
             format!(
                 "{key} holds {found}, but the acknowledged value is {settled} (indeterminate \
                  writes: {others})"
@@ -75,7 +75,7 @@ impl Expectations {
             return Some(false);
         };
         let exists = possible.settled.is_some();
-        possible.uncertain.iter().all(|value| value.is_some() == exists).then_some(exists)
+        possible.indeterminate.iter().all(|value| value.is_some() == exists).then_some(exists)
     }
 
     /// Returns every key that was ever written, in sorted order.
@@ -101,13 +101,13 @@ fn describe(bytes: &Bytes) -> String {
 #[cfg(test)]
 mod tests {
     use super::Expectations;
-    use crate::content::Written;
+    use crate::content::WriteSpec;
 
-    const ONE: Written = Written { number: 1, length: 100 };
-    const TWO: Written = Written { number: 2, length: 100 };
+    const ONE: WriteSpec = WriteSpec { number: 1, length: 100 };
+    const TWO: WriteSpec = WriteSpec { number: 2, length: 100 };
 
     #[test]
-    fn an_acknowledged_write_that_is_gone_is_a_violation() {
+    fn lost_acknowledged_write_is_a_violation() {
         let mut expectations = Expectations::default();
         expectations.settled("k", Some(ONE));
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_uncertain_write_may_show_at_any_later_time() {
+    fn indeterminate_write_may_appear_at_any_later_time() {
         let mut expectations = Expectations::default();
         expectations.uncertain("k", Some(ONE));
         expectations.settled("k", Some(TWO));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_uncertain_delete_makes_a_key_optional() {
+    fn indeterminate_delete_makes_a_key_optional() {
         let mut expectations = Expectations::default();
         expectations.settled("k", Some(ONE));
         expectations.uncertain("k", None);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn one_changed_byte_is_no_possible_value() {
+    fn one_corrupt_byte_is_a_violation() {
         let mut expectations = Expectations::default();
         expectations.settled("k", Some(ONE));
         let mut bytes = ONE.bytes().to_vec();

@@ -140,24 +140,24 @@ impl Operation {
     /// Builds the history entry with number `index` for this operation.
     #[must_use]
     pub fn entry(&self, index: u64, time: u64, kind: Kind, error: Option<String>) -> Entry {
-        let told = self.clone();
+        let operation = self.clone();
         Entry {
             index,
             time,
-            process: told.process,
+            process: operation.process,
             kind,
-            f: told.f,
-            key: told.key,
-            value: told.value,
-            node: told.node,
-            mode: told.mode,
+            f: operation.f,
+            key: operation.key,
+            value: operation.value,
+            node: operation.node,
+            mode: operation.mode,
             error,
-            etag: told.etag,
-            ts: told.ts,
-            bytes: told.bytes,
-            sha: told.sha,
-            context: told.context,
-            version: told.version,
+            etag: operation.etag,
+            ts: operation.ts,
+            bytes: operation.bytes,
+            sha: operation.sha,
+            context: operation.context,
+            version: operation.version,
         }
     }
 }
@@ -236,10 +236,10 @@ impl History {
         self.append(&nemesis(f, node, Value::Null), Kind::Info, None);
     }
 
-    /// Appends the start or end of a fault. `about` holds the details as an object, or is null. A
+    /// Appends the start or end of a fault. `details` holds the details as an object, or is null. A
     /// start and an end are paired by fault name and node.
-    pub fn fault(&self, f: &str, phase: Phase, node: Option<usize>, about: Value) {
-        let mut value = match about {
+    pub fn fault(&self, f: &str, phase: Phase, node: Option<usize>, details: Value) {
+        let mut value = match details {
             Value::Object(fields) => fields,
             Value::Null => Map::new(),
             other => Map::from_iter([("about".to_owned(), other)]),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_reads_back_as_it_was_told() {
+    fn history_round_trips() {
         let out = Shared::default();
         let history = History::new(Arc::new(OsClock::new()), Box::new(out.clone()));
         let write = Operation {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_numbers_and_others_names() {
+    fn processes_serialize_as_numbers_or_names() {
         let line = |process: &str| {
             let operation = Operation { process: process.to_owned(), ..Operation::default() };
             serde_json::to_string(&operation.entry(0, 0, Kind::Invoke, None)).unwrap()
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_entry_is_named() {
+    fn parse_error_names_the_invalid_line() {
         let error = parse("{}\n").unwrap_err();
 
         assert!(error.to_string().contains("line 1"), "{error}");

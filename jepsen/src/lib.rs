@@ -8,14 +8,12 @@
 //! 3. An indeterminate operation may take effect at any later time. It is never treated as a
 //!    failure.
 
-pub mod arena;
 pub mod checker;
 pub mod client;
 pub mod cluster;
 pub mod content;
 pub mod expectation;
 pub mod export;
-pub mod folder;
 pub mod growth;
 pub mod history;
 pub mod inspect;
@@ -23,10 +21,12 @@ pub mod load;
 pub mod matrix;
 pub mod negative;
 pub mod nemesis;
+pub mod node_location;
 pub mod operator;
-pub mod place;
 pub mod report;
 pub mod run;
+pub mod run_directory;
 pub mod scenario;
 pub mod split_sides;
+pub mod testbed;
 pub mod workload;

@@ -15,7 +15,7 @@ use quorate::env::{Clock, OsClock, TaskHandle, Tasks};
 use tokio::sync::oneshot;
 
 use crate::client::{Client, Outcome};
-use crate::content::{Written, mix};
+use crate::content::{WriteSpec, mix};
 use crate::expectation::{Expectations, Value};
 use crate::history::{History, Kind, Operation};
 
@@ -40,7 +40,7 @@ pub struct Load {
     state: Mutex<State>,
     writes: AtomicU64,
     stopping: AtomicBool,
-    tolerance: Mutex<Tolerance>,
+    failure_policy: Mutex<FailurePolicy>,
 }
 
 struct State {
@@ -55,7 +55,7 @@ struct State {
 
 /// The policy for operations that do not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tolerance {
+pub enum FailurePolicy {
     /// An operation may fail if the response reports the failure.
     Failures,
     /// Every unsuccessful operation is a violation.
@@ -63,7 +63,7 @@ pub enum Tolerance {
 }
 
 /// A running client.
-pub struct Running {
+pub struct ClientHandle {
     task: TaskHandle,
     ended: oneshot::Receiver<()>,
 }
@@ -92,12 +92,12 @@ impl Load {
             state: Mutex::new(state),
             writes: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
-            tolerance: Mutex::new(Tolerance::Failures),
+            failure_policy: Mutex::new(FailurePolicy::Failures),
         })
     }
 
     /// Starts `count` clients whose random choices are derived from `seed`.
-    pub fn start(self: &Arc<Self>, tasks: &dyn Tasks, count: u64, seed: u64) -> Vec<Running> {
+    pub fn start(self: &Arc<Self>, tasks: &dyn Tasks, count: u64, seed: u64) -> Vec<ClientHandle> {
         let start = |number| {
             let (sender, ended) = oneshot::channel();
             let worker = Worker {
@@ -105,19 +105,19 @@ impl Load {
                 number,
                 process: number,
                 step: count,
-                draws: mix(seed ^ mix(number)),
+                rng_state: mix(seed ^ mix(number)),
             };
             let work = async move {
                 worker.work().await;
                 let _ = sender.send(());
             };
-            Running { task: tasks.spawn("client", Box::pin(work)), ended }
+            ClientHandle { task: tasks.spawn("client", Box::pin(work)), ended }
         };
         (1..=count).map(start).collect()
     }
 
     /// Stops all clients after their current operations.
-    pub async fn stop(&self, running: Vec<Running>) {
+    pub async fn stop(&self, running: Vec<ClientHandle>) {
         self.stopping.store(true, Ordering::Relaxed);
         for client in running {
             // An error means that the client panicked, which is a bug in the test.
@@ -134,8 +134,8 @@ impl Load {
     }
 
     /// Sets the failure policy for subsequent operations.
-    pub fn tolerate(&self, tolerance: Tolerance) {
-        *self.tolerance.lock() = tolerance;
+    pub fn tolerate(&self, failure_policy: FailurePolicy) {
+        *self.failure_policy.lock() = failure_policy;
     }
 
     /// Returns the operation counts by (node, outcome) since the last call.
@@ -144,10 +144,10 @@ impl Load {
     }
 
     /// Records a violation.
-    pub fn violation(&self, what: String) {
+    pub fn violation(&self, message: String) {
         let mut state = self.state.lock();
         if state.violations.len() < VIOLATIONS_MAX {
-            state.violations.push(what);
+            state.violations.push(message);
         }
     }
 
@@ -214,16 +214,16 @@ impl Load {
         let path = format!("/{BUCKET}/{key}");
         match self.client.get(self.endpoints[node - 1], &path).await {
             Outcome::Ok(found) => {
-                let recognised = self.state.lock().expectations.recognise(key, found.as_ref());
+                let identified = self.state.lock().expectations.recognise(key, found.as_ref());
                 operation.bytes = found.map(|bytes| bytes.len());
-                match recognised {
+                match identified {
                     Ok(value) => {
                         operation.value = value.map(|written| written.number).into();
                         self.history.append(&operation, Kind::Ok, None);
                     }
-                    Err(what) => {
-                        self.history.append(&operation, Kind::Ok, Some(what.clone()));
-                        self.violation(format!("through node {node}: {what}"));
+                    Err(message) => {
+                        self.history.append(&operation, Kind::Ok, Some(message.clone()));
+                        self.violation(format!("through node {node}: {message}"));
                     }
                 }
                 Ok(())
@@ -273,7 +273,7 @@ impl Load {
     }
 
     /// Writes or deletes a key.
-    async fn change(&self, process: &str, node: usize, key: &str, value: Value) -> Change {
+    async fn change(&self, process: &str, node: usize, key: &str, value: Value) -> OperationResult {
         let mut operation = operation(process, "delete", node, Some(key));
         if let Some(written) = value {
             "write".clone_into(&mut operation.f);
@@ -291,27 +291,27 @@ impl Load {
             Outcome::Ok(()) => {
                 self.state.lock().expectations.settled(key, value);
                 self.history.append(&operation, Kind::Ok, None);
-                Change::Done
+                OperationResult::Done
             }
             Outcome::Fail(reason) => {
                 self.history.append(&operation, Kind::Fail, Some(reason.clone()));
-                Change::Failed(reason)
+                OperationResult::Failed(reason)
             }
             Outcome::Info(reason) => {
                 self.state.lock().expectations.uncertain(key, value);
                 self.history.append(&operation, Kind::Info, Some(reason.clone()));
-                Change::Unknown(reason)
+                OperationResult::Unknown(reason)
             }
         }
     }
 
     /// Returns a write with a number that is unique within the run.
-    fn next_write(&self, length: usize) -> Written {
-        Written { number: self.writes.fetch_add(1, Ordering::Relaxed) + 1, length }
+    fn next_write(&self, length: usize) -> WriteSpec {
+        WriteSpec { number: self.writes.fetch_add(1, Ordering::Relaxed) + 1, length }
     }
 }
 
-enum Change {
+enum OperationResult {
     Done,
     Failed(String),
     Unknown(String),
@@ -323,45 +323,45 @@ struct Worker {
     /// The process number in the history. It changes after each indeterminate operation.
     process: u64,
     step: u64,
-    draws: u64,
+    rng_state: u64,
 }
 
 impl Worker {
-    fn draw(&mut self, bound: u64) -> u64 {
-        self.draws = mix(self.draws);
-        self.draws % bound
+    fn random_below(&mut self, bound: u64) -> u64 {
+        self.rng_state = mix(self.rng_state);
+        self.rng_state % bound
     }
 
     fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        let place = self.draw(from.len().max(1) as u64);
-        from.get(usize::try_from(place).ok()?).copied()
+        let index = self.random_below(from.len().max(1) as u64);
+        from.get(usize::try_from(index).ok()?).copied()
     }
 
     async fn work(mut self) {
         while !self.load.stopping.load(Ordering::Relaxed) {
             let targets = self.load.state.lock().targets.clone();
             if let Some(node) = self.pick(&targets) {
-                let tolerance = *self.load.tolerance.lock();
+                let failure_policy = *self.load.failure_policy.lock();
                 let change = self.operate(node).await;
-                self.count(node, tolerance, &change);
-                if matches!(change, Change::Unknown(_)) {
+                self.count(node, failure_policy, &change);
+                if matches!(change, OperationResult::Unknown(_)) {
                     self.process += self.step;
                 }
             }
-            let pause = Duration::from_millis(self.draw(20));
+            let pause = Duration::from_millis(self.random_below(20));
             self.load.clock.sleep(pause).await;
         }
     }
 
-    async fn operate(&mut self, node: usize) -> Change {
-        let place = self.draw(KEYS);
-        let key = format!("c{}/k{place}", self.number);
+    async fn operate(&mut self, node: usize) -> OperationResult {
+        let index = self.random_below(KEYS);
+        let key = format!("c{}/k{index}", self.number);
         let process = self.process.to_string();
         let read = |result: Result<(), String>| match result {
-            Ok(()) => Change::Done,
-            Err(reason) => Change::Failed(reason),
+            Ok(()) => OperationResult::Done,
+            Err(reason) => OperationResult::Failed(reason),
         };
-        match self.draw(100) {
+        match self.random_below(100) {
             0..45 => {
                 let length = self.pick(&SIZES).unwrap_or_default();
                 let written = self.load.next_write(length);
@@ -379,18 +379,18 @@ impl Worker {
         }
     }
 
-    fn count(&self, node: usize, tolerance: Tolerance, change: &Change) {
-        let (word, reason) = match change {
-            Change::Done => ("ok", None),
-            Change::Failed(reason) => ("fail", Some(reason)),
-            Change::Unknown(reason) => ("info", Some(reason)),
+    fn count(&self, node: usize, failure_policy: FailurePolicy, change: &OperationResult) {
+        let (outcome, reason) = match change {
+            OperationResult::Done => ("ok", None),
+            OperationResult::Failed(reason) => ("fail", Some(reason)),
+            OperationResult::Unknown(reason) => ("info", Some(reason)),
         };
         {
             let mut state = self.load.state.lock();
             state.total += 1;
-            *state.counts.entry((node, word)).or_default() += 1;
+            *state.counts.entry((node, outcome)).or_default() += 1;
         }
-        if let Some(reason) = reason.filter(|_| tolerance == Tolerance::Nothing) {
+        if let Some(reason) = reason.filter(|_| failure_policy == FailurePolicy::Nothing) {
             self.load.violation(format!("a request to node {node} failed: {reason}"));
         }
     }

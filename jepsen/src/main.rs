@@ -9,17 +9,17 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use futures_util::future::{Either, select};
 use quorate::env::OsClock;
-use quorate_jepsen::arena::sandbox;
-use quorate_jepsen::folder::sweep;
-use quorate_jepsen::growth::{self, Grown, Stock, grow};
-use quorate_jepsen::inspect::Inspect;
-use quorate_jepsen::matrix::{Matrix, all_held, possible, table};
+use quorate_jepsen::growth::{self, GrowthResult, Preload, grow};
+use quorate_jepsen::inspect::InspectCommand;
+use quorate_jepsen::matrix::{Matrix, all_passed, supported_mix, table};
 use quorate_jepsen::negative;
 use quorate_jepsen::nemesis::Mix;
-use quorate_jepsen::report::shelf::Shelf;
-use quorate_jepsen::run::{Order, Ran, run as run_one};
+use quorate_jepsen::report::directory::ReportDirectory;
+use quorate_jepsen::run::{RunConfig, RunResult, run as run_one};
+use quorate_jepsen::run_directory::remove_abandoned;
 use quorate_jepsen::scenario::{Options, Verdict, kill_all, kill_one};
-use quorate_jepsen::split_sides::{Conflicts, split_sides};
+use quorate_jepsen::split_sides::{ConflictPolicy, split_sides};
+use quorate_jepsen::testbed::sandbox;
 use quorate_jepsen::workload::Workload;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -34,24 +34,24 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Scenario {
     /// Kill one of three nodes with SIGKILL under load, then restart it.
-    KillOne(Common),
+    KillOne(CommonArgs),
     /// Kill all three nodes with SIGKILL under load, then restart them.
-    KillAll(Common),
+    KillAll(CommonArgs),
     /// Partition five nodes into groups of two and three, write on both sides, heal the network,
     /// and verify the data.
-    SplitSides(Split),
+    SplitSides(SplitSidesArgs),
     /// Run one workload under a mix of faults.
-    Run(One),
+    Run(RunArgs),
     /// Run every combination of workloads and fault mixes, each on a new cluster.
-    Matrix(Many),
+    Matrix(MatrixArgs),
     /// Measure errors and latency under a mixed load while growing a cluster from one node to three
     /// to six, replacing a killed node, and removing three nodes.
-    Grow(Growing),
+    Grow(GrowArgs),
     /// Verify that clock faults make an eventual bucket non-linearizable while a strong bucket
     /// stays linearizable.
-    NotLinearizable(Skewed),
+    NotLinearizable(NotLinearizableArgs),
     #[command(flatten)]
-    Inspect(Inspect),
+    Inspect(InspectCommand),
 }
 
 impl Scenario {
@@ -65,10 +65,10 @@ impl Scenario {
 }
 
 /// Exit code of a run that this machine cannot perform.
-const SKIPPED: u8 = 77;
+const EXIT_SKIPPED: u8 = 77;
 
 #[derive(clap::Args)]
-struct Common {
+struct CommonArgs {
     /// Duration of the workload in seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
@@ -84,17 +84,17 @@ struct Common {
 }
 
 #[derive(clap::Args)]
-struct Split {
+struct SplitSidesArgs {
     /// Report a violation if the store lists any lost write other than the last write of the losing
     /// side.
     #[arg(long)]
     strict_conflicts: bool,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(clap::Args)]
-struct Many {
+struct MatrixArgs {
     /// Comma-separated workloads to run (default: all).
     #[arg(long, value_delimiter = ',')]
     workloads: Vec<Workload>,
@@ -104,24 +104,24 @@ struct Many {
     #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,cp,cdp,dpr,scmdp")]
     mixes: Vec<Mix>,
     #[command(flatten)]
-    size: Size,
+    size: ClusterArgs,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
-impl Many {
+impl MatrixArgs {
     fn matrix(self) -> anyhow::Result<Matrix> {
         let Self { mut workloads, mixes, size, common } = self;
         if workloads.is_empty() {
             workloads = Workload::all();
         }
-        let one = One { workload: Workload::Register, mix: Mix::default(), size, common };
-        Ok(Matrix { workloads, mixes, base: one.order()? })
+        let args = RunArgs { workload: Workload::Register, mix: Mix::default(), size, common };
+        Ok(Matrix { workloads, mixes, base: args.config()? })
     }
 }
 
 #[derive(clap::Args)]
-struct Size {
+struct ClusterArgs {
     /// Number of nodes, from 3 to 7. Mixes with membership changes add two spare nodes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: u8,
@@ -135,7 +135,7 @@ struct Size {
 }
 
 #[derive(clap::Args)]
-struct Growing {
+struct GrowArgs {
     /// Number of small objects to preload.
     #[arg(long, default_value_t = 5_000)]
     objects: u64,
@@ -159,12 +159,12 @@ struct Growing {
     seed: u64,
 }
 
-impl Growing {
-    fn order(self) -> growth::Order {
-        growth::Order {
+impl GrowArgs {
+    fn config(self) -> growth::GrowthConfig {
+        growth::GrowthConfig {
             binary: self.binary,
             quiet: Duration::from_secs(self.quiet),
-            stock: Stock { objects: self.objects, mebibytes: self.mebibytes },
+            stock: Preload { objects: self.objects, mebibytes: self.mebibytes },
             clients: self.clients,
             patience: Duration::from_secs(self.patience),
             seed: self.seed,
@@ -173,31 +173,31 @@ impl Growing {
 }
 
 #[derive(clap::Args)]
-struct Skewed {
+struct NotLinearizableArgs {
     #[command(flatten)]
-    size: Size,
+    size: ClusterArgs,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(clap::Args)]
-struct One {
+struct RunArgs {
     /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
     /// multipart, siblings, kv-register or versions.
     workload: Workload,
     /// Faults to inject: any of the letters scmdprx, fault names joined with `+`, or none.
     mix: Mix,
     #[command(flatten)]
-    size: Size,
+    size: ClusterArgs,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
-impl One {
-    fn order(self) -> anyhow::Result<Order> {
-        let shelf = self.size.reports.as_deref().map(Shelf::open).transpose()?;
-        Ok(Order {
-            shelf,
+impl RunArgs {
+    fn config(self) -> anyhow::Result<RunConfig> {
+        let reports = self.size.reports.as_deref().map(ReportDirectory::open).transpose()?;
+        Ok(RunConfig {
+            shelf: reports,
             binary: self.common.binary,
             workload: self.workload,
             mix: self.mix,
@@ -210,7 +210,7 @@ impl One {
     }
 }
 
-impl Common {
+impl CommonArgs {
     fn options(self) -> Options {
         Options {
             binary: self.binary,
@@ -233,13 +233,13 @@ fn main() -> anyhow::Result<ExitCode> {
                 sandbox::enter()?;
             }
             println!("SKIPPED: this machine lacks {}", missing.join(", "));
-            return Ok(ExitCode::from(SKIPPED));
+            return Ok(ExitCode::from(EXIT_SKIPPED));
         }
-        sandbox::furnish()?;
+        sandbox::prepare()?;
     }
-    let swept = sweep();
-    if swept > 0 {
-        println!("directories of aborted runs removed: {swept}");
+    let removed = remove_abandoned();
+    if removed > 0 {
+        println!("directories of aborted runs removed: {removed}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -269,63 +269,67 @@ async fn run(scenario: Scenario) -> anyhow::Result<ExitCode> {
         Scenario::KillOne(common) => ("kill-one", kill_one(&common.options()).await?),
         Scenario::KillAll(common) => ("kill-all", kill_all(&common.options()).await?),
         Scenario::Inspect(inspect) => return Ok(ExitCode::from(inspect.run())),
-        Scenario::Run(one) => {
-            let Some(order) = allowed(one.order()?) else { return Ok(ExitCode::from(SKIPPED)) };
-            return Ok(show(&run_one(&order, Arc::new(OsClock::new())).await?));
-        }
-        Scenario::Grow(growing) => {
-            let grown = grow(&growing.order(), Arc::new(OsClock::new())).await?;
-            return Ok(show_growth(&grown));
-        }
-        Scenario::NotLinearizable(Skewed { size, common }) => {
-            let mix = negative::MIX.parse()?;
-            let one = One { workload: negative::WORKLOAD, mix, size, common };
-            let Some(order) = allowed(one.order()?) else { return Ok(ExitCode::from(SKIPPED)) };
-            let shown = negative::show(order, Arc::new(OsClock::new())).await?;
-            show(&shown.ran);
-            println!("linearizability check of the eventual bucket: {:?}", shown.order.finding);
-            println!("results for a strong bucket under the same faults:");
-            show(&shown.strong);
-            return Ok(if shown.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
-        }
-        Scenario::Matrix(many) => {
-            let clock = Arc::new(OsClock::new());
-            let mut tell = |_: &Order, ran: &Ran| {
-                show(ran);
+        Scenario::Run(args) => {
+            let Some(config) = restrict_to_supported(args.config()?) else {
+                return Ok(ExitCode::from(EXIT_SKIPPED));
             };
-            let results = many.matrix()?.run(&clock, &mut tell).await?;
+            return Ok(print_run(&run_one(&config, Arc::new(OsClock::new())).await?));
+        }
+        Scenario::Grow(args) => {
+            let result = grow(&args.config(), Arc::new(OsClock::new())).await?;
+            return Ok(print_growth(&result));
+        }
+        Scenario::NotLinearizable(NotLinearizableArgs { size, common }) => {
+            let mix = negative::MIX.parse()?;
+            let args = RunArgs { workload: negative::WORKLOAD, mix, size, common };
+            let Some(config) = restrict_to_supported(args.config()?) else {
+                return Ok(ExitCode::from(EXIT_SKIPPED));
+            };
+            let result = negative::run_control(config, Arc::new(OsClock::new())).await?;
+            print_run(&result.ran);
+            println!("linearizability check of the eventual bucket: {:?}", result.order.finding);
+            println!("results for a strong bucket under the same faults:");
+            print_run(&result.strong);
+            return Ok(if result.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        }
+        Scenario::Matrix(args) => {
+            let clock = Arc::new(OsClock::new());
+            let mut on_result = |_: &RunConfig, result: &RunResult| {
+                print_run(result);
+            };
+            let results = args.matrix()?.run(&clock, &mut on_result).await?;
             println!("{}", table(&results));
-            return Ok(if all_held(&results) { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            return Ok(if all_passed(&results) { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Scenario::SplitSides(split) => {
             let conflicts = match split.strict_conflicts {
-                true => Conflicts::Exact,
-                false => Conflicts::Lenient,
+                true => ConflictPolicy::Exact,
+                false => ConflictPolicy::Lenient,
             };
             ("split-sides", split_sides(&split.common.options(), conflicts).await?)
         }
     };
-    Ok(tell(name, &verdict))
+    Ok(print_verdict(name, &verdict))
 }
 
 /// Restricts the run to the faults that this machine supports. If none is supported, prints the
 /// reason and returns `None`.
-fn allowed(mut order: Order) -> Option<Order> {
-    match possible(order.workload, &order.mix) {
-        Ok(mix) => order.mix = mix,
-        Err(why) => {
-            println!("SKIPPED: {why}");
+fn restrict_to_supported(mut config: RunConfig) -> Option<RunConfig> {
+    match supported_mix(config.workload, &config.mix) {
+        Ok(mix) => config.mix = mix,
+        Err(reason) => {
+            println!("SKIPPED: {reason}");
             return None;
         }
     }
-    Some(order)
+    Some(config)
 }
 
-fn show(ran: &Ran) -> ExitCode {
-    for note in &ran.notes {
+fn print_run(result: &RunResult) -> ExitCode {
+    for note in &result.notes {
         println!("{note}");
     }
-    for verdict in &ran.verdicts {
+    for verdict in &result.verdicts {
         println!("{:?} {}: {:?}", verdict.finding, verdict.checker, verdict.figures);
         for doubt in &verdict.doubts {
             println!("  inconclusive: {doubt}");
@@ -334,44 +338,44 @@ fn show(ran: &Ran) -> ExitCode {
             println!("  VIOLATION {}", violation.what);
         }
     }
-    for violation in &ran.violations {
+    for violation in &result.violations {
         println!("VIOLATION {violation}");
     }
-    if let Some(folder) = &ran.folder {
-        println!("data directories and logs were saved in {}", folder.display());
+    if let Some(directory) = &result.folder {
+        println!("data directories and logs were saved in {}", directory.display());
     }
-    if let Some(page) = &ran.page {
+    if let Some(page) = &result.page {
         println!("HTML report: {}", page.display());
     }
-    if ran.is_idle() {
+    if result.is_idle() {
         println!("NO FAULT TOOK EFFECT: this run is inconclusive");
     }
-    if ran.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if result.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn show_growth(grown: &Grown) -> ExitCode {
-    print!("{}", grown.table);
-    for (bucket, verdict) in &grown.verdicts {
+fn print_growth(result: &GrowthResult) -> ExitCode {
+    print!("{}", result.table);
+    for (bucket, verdict) in &result.verdicts {
         println!("{bucket}: {:?} {}: {:?}", verdict.finding, verdict.checker, verdict.figures);
         for violation in verdict.violations.iter().take(5) {
             println!("  VIOLATION {}", violation.what);
         }
     }
-    for violation in grown.violations.iter().chain(&grown.table.broken()) {
+    for violation in result.violations.iter().chain(&result.table.broken()) {
         println!("VIOLATION {violation}");
     }
-    if let Some(folder) = &grown.folder {
-        println!("data directories and histories were saved in {}", folder.display());
+    if let Some(directory) = &result.folder {
+        println!("data directories and histories were saved in {}", directory.display());
     }
-    if grown.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if result.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn tell(name: &str, verdict: &Verdict) -> ExitCode {
+fn print_verdict(name: &str, verdict: &Verdict) -> ExitCode {
     for violation in &verdict.violations {
         println!("VIOLATION {violation}");
     }
-    if let Some(folder) = &verdict.folder {
-        println!("data directories and logs were saved in {}", folder.display());
+    if let Some(directory) = &verdict.folder {
+        println!("data directories and logs were saved in {}", directory.display());
     }
     let (operations, keys) = (verdict.operations, verdict.keys);
     if verdict.violations.is_empty() {

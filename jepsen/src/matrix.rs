@@ -7,12 +7,12 @@ use std::sync::Arc;
 use anyhow::Context;
 use quorate::env::{Clock, OsClock};
 
-use crate::arena::library;
 use crate::checker::Finding;
 use crate::content::mix as scramble;
 use crate::nemesis::{Kind, Mix};
-use crate::report::shelf::Item;
-use crate::run::{Order, Ran, run};
+use crate::report::directory::IndexEntry;
+use crate::run::{RunConfig, RunResult, run};
+use crate::testbed::faketime_library;
 use crate::workload::Workload;
 
 /// The runs to perform.
@@ -23,7 +23,7 @@ pub struct Matrix {
     /// The fault mixes, which form the columns.
     pub mixes: Vec<Mix>,
     /// The settings shared by all runs. Each run overrides the workload, the mix and the seed.
-    pub base: Order,
+    pub base: RunConfig,
 }
 
 /// The outcome of one run.
@@ -42,8 +42,8 @@ pub enum Result {
 impl Result {
     /// Classifies the result of a run.
     #[must_use]
-    pub fn of(ran: &Ran) -> Self {
-        match (ran.is_whole(), ran.is_idle()) {
+    pub fn of(run_result: &RunResult) -> Self {
+        match (run_result.is_whole(), run_result.is_idle()) {
             (false, _) => Self::Broke,
             (true, true) => Self::Idle,
             (true, false) => Self::Held,
@@ -52,14 +52,14 @@ impl Result {
 }
 
 impl Matrix {
-    /// Performs all runs in sequence and calls `tell` after each run.
+    /// Performs all runs in sequence and calls `on_result` after each run.
     ///
     /// # Errors
     /// Returns an error if a cluster cannot be created or controlled.
     pub async fn run(
         &self,
         clock: &Arc<OsClock>,
-        tell: &mut dyn FnMut(&Order, &Ran),
+        on_result: &mut dyn FnMut(&RunConfig, &RunResult),
     ) -> anyhow::Result<Vec<(String, Result)>> {
         let mut results: Vec<(String, Result)> = Vec::new();
         let mut items = Vec::new();
@@ -70,39 +70,39 @@ impl Matrix {
             if results.iter().any(|(other, _)| *other == name) {
                 continue;
             }
-            let mut order = self.base.clone();
-            order.workload = *workload;
+            let mut config = self.base.clone();
+            config.workload = *workload;
             // Derive a separate seed, because all runs would otherwise have the same fault
             // schedule.
-            order.seed = scramble(self.base.seed ^ scramble(number)) % 1_000_000;
-            match possible(*workload, mix) {
-                Ok(mix) => order.mix = mix,
-                Err(why) => {
-                    println!("=== {name}: SKIPPED, {why}");
-                    let skipped = Result::Skipped(why);
+            config.seed = scramble(self.base.seed ^ scramble(number)) % 1_000_000;
+            match supported_mix(*workload, mix) {
+                Ok(mix) => config.mix = mix,
+                Err(reason) => {
+                    println!("=== {name}: SKIPPED, {reason}");
+                    let skipped = Result::Skipped(reason);
                     items.push(item(&name, &skipped, None));
                     results.push((name, skipped));
-                    self.list(&items)?;
+                    self.write_index(&items)?;
                     continue;
                 }
             }
-            println!("=== {name}, seed {}", order.seed);
+            println!("=== {name}, seed {}", config.seed);
             let began = clock.monotonic();
-            let ran = run(&order, Arc::clone(clock)).await;
-            let ran = ran.with_context(|| format!("{name}, seed {}", order.seed))?;
-            tell(&order, &ran);
+            let run_result = run(&config, Arc::clone(clock)).await;
+            let run_result = run_result.with_context(|| format!("{name}, seed {}", config.seed))?;
+            on_result(&config, &run_result);
             let took = clock.monotonic().since(began).as_secs();
-            let result = Result::of(&ran);
-            println!("=== {name}: {} in {took} s", word(&result));
-            items.push(item(&name, &result, Some(order.stem())));
+            let result = Result::of(&run_result);
+            println!("=== {name}: {} in {took} s", label(&result));
+            items.push(item(&name, &result, Some(config.stem())));
             results.push((name, result));
-            self.list(&items)?;
+            self.write_index(&items)?;
         }
         Ok(results)
     }
 
     /// Writes the index of the runs so far, so that it exists even if the matrix is interrupted.
-    fn list(&self, items: &[Item]) -> anyhow::Result<()> {
+    fn write_index(&self, items: &[IndexEntry]) -> anyhow::Result<()> {
         let listed = self.base.shelf.as_ref().map(|shelf| shelf.list("Partition tests", items));
         listed.transpose().map(drop)
     }
@@ -112,19 +112,19 @@ impl Matrix {
 ///
 /// # Errors
 /// Returns the reason if the run must be skipped.
-pub fn possible(workload: Workload, asked: &Mix) -> std::result::Result<Mix, String> {
-    let mut mix = asked.clone();
+pub fn supported_mix(workload: Workload, requested: &Mix) -> std::result::Result<Mix, String> {
+    let mut mix = requested.clone();
     if workload.copies() < 2 {
         // The other membership changes are still safe.
         mix = mix.without(Kind::Lose);
-        if mix.destroys() || mix.kinds().is_empty() && !asked.kinds().is_empty() {
+        if mix.destroys() || mix.kinds().is_empty() && !requested.kinds().is_empty() {
             return Err(
                 "a write acknowledged by a single node cannot survive the loss of that node's data"
                     .to_owned(),
             );
         }
     }
-    if !mix.has(Kind::Clock) || library().is_some() {
+    if !mix.has(Kind::Clock) || faketime_library().is_some() {
         return Ok(mix);
     }
     let rest = mix.clone().without(Kind::Clock);
@@ -135,20 +135,20 @@ pub fn possible(workload: Workload, asked: &Mix) -> std::result::Result<Mix, Str
     Ok(rest)
 }
 
-fn item(name: &str, result: &Result, stem: Option<String>) -> Item {
+fn item(name: &str, result: &Result, stem: Option<String>) -> IndexEntry {
     let finding = match result {
         Result::Held => Finding::Holds,
         Result::Broke => Finding::Violated,
         Result::Idle | Result::Skipped(_) => Finding::Unknown,
     };
     let outcome = match result {
-        Result::Skipped(why) => format!("skipped: {why}"),
-        other => word(other).to_owned(),
+        Result::Skipped(reason) => format!("skipped: {reason}"),
+        other => label(other).to_owned(),
     };
-    Item { name: name.to_owned(), outcome, finding, stem }
+    IndexEntry { name: name.to_owned(), outcome, finding, stem }
 }
 
-const fn word(result: &Result) -> &'static str {
+const fn label(result: &Result) -> &'static str {
     match result {
         Result::Held => "passed",
         Result::Broke => "FAILED",
@@ -163,10 +163,10 @@ pub fn table(results: &[(String, Result)]) -> String {
     let mut text = String::new();
     for (name, result) in results {
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{name:<32} {}", word(result));
+        let _ = writeln!(text, "{name:<32} {}", label(result));
     }
     let count =
-        |wanted: &Result| results.iter().filter(|(_, one)| word(one) == word(wanted)).count();
+        |wanted: &Result| results.iter().filter(|(_, one)| label(one) == label(wanted)).count();
     let _ = writeln!(
         text,
         "passed: {}, failed: {}, no effective fault: {}, skipped: {}",
@@ -180,39 +180,39 @@ pub fn table(results: &[(String, Result)]) -> String {
 
 /// Returns whether at least one run passed and every other run passed or was skipped.
 #[must_use]
-pub fn all_held(results: &[(String, Result)]) -> bool {
-    let held = |result: &Result| *result == Result::Held;
+pub fn all_passed(results: &[(String, Result)]) -> bool {
+    let passed = |result: &Result| *result == Result::Held;
     let skipped = |result: &Result| matches!(result, Result::Skipped(_));
-    results.iter().any(|(_, result)| held(result))
-        && results.iter().all(|(_, result)| held(result) || skipped(result))
+    results.iter().any(|(_, result)| passed(result))
+        && results.iter().all(|(_, result)| passed(result) || skipped(result))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Result, all_held, possible, table};
+    use super::{Result, all_passed, supported_mix, table};
     use crate::workload::Workload;
 
     #[test]
-    fn what_was_skipped_altogether_did_not_hold() {
+    fn matrix_with_only_skipped_runs_does_not_pass() {
         let skipped = ("a".to_owned(), Result::Skipped("because".to_owned()));
-        let held = ("b".to_owned(), Result::Held);
-        let broke = ("c".to_owned(), Result::Broke);
+        let passed = ("b".to_owned(), Result::Held);
+        let failed = ("c".to_owned(), Result::Broke);
 
-        assert!(!all_held(std::slice::from_ref(&skipped)));
-        assert!(all_held(&[skipped.clone(), held.clone()]));
-        assert!(!all_held(&[held.clone(), broke.clone()]));
-        assert!(!all_held(&[held.clone(), ("d".to_owned(), Result::Idle)]));
-        let table = table(&[skipped, held, broke]);
+        assert!(!all_passed(std::slice::from_ref(&skipped)));
+        assert!(all_passed(&[skipped.clone(), passed.clone()]));
+        assert!(!all_passed(&[passed.clone(), failed.clone()]));
+        assert!(!all_passed(&[passed.clone(), ("d".to_owned(), Result::Idle)]));
+        let table = table(&[skipped, passed, failed]);
         let last = "passed: 1, failed: 1, no effective fault: 0, skipped: 1\n";
         assert!(table.ends_with(last), "{table}");
     }
 
     #[test]
-    fn one_copy_is_not_put_to_a_test_that_it_cannot_pass() {
+    fn single_replica_workload_skips_destructive_faults() {
         let destroying = "x".parse().unwrap();
 
-        assert!(possible(Workload::Lww, &destroying).is_err());
-        assert!(possible(Workload::Register, &destroying).is_ok());
-        assert!(!possible(Workload::Lww, &"r".parse().unwrap()).unwrap().destroys());
+        assert!(supported_mix(Workload::Lww, &destroying).is_err());
+        assert!(supported_mix(Workload::Register, &destroying).is_ok());
+        assert!(!supported_mix(Workload::Lww, &"r".parse().unwrap()).unwrap().destroys());
     }
 }

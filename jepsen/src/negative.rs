@@ -11,20 +11,20 @@ use quorate::env::OsClock;
 
 use crate::checker::{Finding, Verdict, linearizable};
 use crate::history::parse;
-use crate::run::{Order, Ran, run};
+use crate::run::{RunConfig, RunResult, run};
 use crate::workload::Workload;
 
 /// The results of the negative control.
-pub struct Shown {
+pub struct NegativeResult {
     /// The `eventual` run, checked against the guarantees of `eventual`.
-    pub ran: Ran,
+    pub ran: RunResult,
     /// The linearizability verdict on the history of the `eventual` run.
     pub order: Verdict,
     /// A run under the same faults in a `strong` bucket.
-    pub strong: Ran,
+    pub strong: RunResult,
 }
 
-impl Shown {
+impl NegativeResult {
     /// Returns whether both runs met their own guarantees and the `eventual` run was not
     /// linearizable.
     #[must_use]
@@ -40,20 +40,23 @@ pub const WORKLOAD: Workload = Workload::Lww;
 pub const MIX: &str = "c";
 
 /// Performs the run, checks its history for linearizability, and repeats the run at level `strong`.
-/// `order` must use [`WORKLOAD`] and [`MIX`].
+/// `linearizability` must use [`WORKLOAD`] and [`MIX`].
 ///
 /// # Errors
 /// Returns the same errors as [`run`].
-pub async fn show(mut order: Order, clock: Arc<OsClock>) -> anyhow::Result<Shown> {
+pub async fn run_control(
+    mut linearizability: RunConfig,
+    clock: Arc<OsClock>,
+) -> anyhow::Result<NegativeResult> {
     let file = tempfile::NamedTempFile::new().context("cannot create a temporary history file")?;
-    let path = match &order.history {
+    let path = match &linearizability.history {
         Some(path) => path.clone(),
         None => file.path().to_owned(),
     };
-    order.history = Some(path.clone());
-    let ran = run(&order, Arc::clone(&clock)).await?;
+    linearizability.history = Some(path.clone());
+    let eventual = run(&linearizability, Arc::clone(&clock)).await?;
     let entries = parse(&std::fs::read_to_string(&path)?)?;
-    let strong = Order { workload: Workload::CasRegister, history: None, ..order };
+    let strong = RunConfig { workload: Workload::CasRegister, history: None, ..linearizability };
     let strong = run(&strong, clock).await?;
-    Ok(Shown { ran, order: linearizable::check(&entries)?, strong })
+    Ok(NegativeResult { ran: eventual, order: linearizable::check(&entries)?, strong })
 }

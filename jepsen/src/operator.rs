@@ -14,44 +14,44 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::client::Client;
-use crate::place::Place;
+use crate::node_location::NodeLocation;
 
 /// Timeout for a query.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for a request that changes the layout.
-const ORDER_MAX: Duration = Duration::from_secs(8);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 
-const AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An admin API client for a set of nodes.
 pub struct Operator {
-    looks: Client,
-    orders: Client,
-    places: Vec<Place>,
+    query_client: Client,
+    change_client: Client,
+    locations: Vec<NodeLocation>,
     clock: Arc<OsClock>,
 }
 
 /// Returns the name of node `number`.
 #[must_use]
-pub fn name_of(number: usize) -> String {
+pub fn node_name(number: usize) -> String {
     format!("n{number}")
 }
 
 /// Returns the sorted node numbers of the members that are not leaving.
 #[must_use]
-pub fn who_stays(layout: &LayoutInfo) -> Vec<usize> {
+pub fn remaining_members(layout: &LayoutInfo) -> Vec<usize> {
     numbers(layout, |leaves| !leaves)
 }
 
 /// Returns the sorted node numbers of all members.
 #[must_use]
-pub fn who_is_member(layout: &LayoutInfo) -> Vec<usize> {
+pub fn all_members(layout: &LayoutInfo) -> Vec<usize> {
     numbers(layout, |_| true)
 }
 
-fn numbers(layout: &LayoutInfo, is_meant: impl Fn(bool) -> bool) -> Vec<usize> {
-    let members = layout.members.iter().filter(|member| is_meant(member.leaves));
+fn numbers(layout: &LayoutInfo, include: impl Fn(bool) -> bool) -> Vec<usize> {
+    let members = layout.members.iter().filter(|member| include(member.leaves));
     let numbers = members.filter_map(|member| member.name.strip_prefix('n')?.parse().ok());
     let mut numbers: Vec<usize> = numbers.collect();
     numbers.sort_unstable();
@@ -63,41 +63,41 @@ impl Operator {
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be created.
-    pub fn new(places: Vec<Place>, clock: Arc<OsClock>) -> anyhow::Result<Arc<Self>> {
-        let looks = Client::administrator(Arc::clone(&clock), LOOK_MAX)?;
-        let orders = Client::administrator(Arc::clone(&clock), ORDER_MAX)?;
-        Ok(Arc::new(Self { looks, orders, places, clock }))
+    pub fn new(locations: Vec<NodeLocation>, clock: Arc<OsClock>) -> anyhow::Result<Arc<Self>> {
+        let query_client = Client::administrator(Arc::clone(&clock), QUERY_TIMEOUT)?;
+        let change_client = Client::administrator(Arc::clone(&clock), CHANGE_TIMEOUT)?;
+        Ok(Arc::new(Self { query_client, change_client, locations, clock }))
     }
 
     /// Returns the number of machines, including spares.
     #[must_use]
     pub fn machines(&self) -> usize {
-        self.places.len()
+        self.locations.len()
     }
 
-    async fn look<T: DeserializeOwned>(&self, node: usize, path: &str) -> Result<T, String> {
-        let place = self.places.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
-        self.looks.order(place.admin, path, None).await
+    async fn query<T: DeserializeOwned>(&self, node: usize, path: &str) -> Result<T, String> {
+        let location = self.locations.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
+        self.query_client.order(location.admin, path, None).await
     }
 
-    async fn order<T: DeserializeOwned>(
+    async fn post<T: DeserializeOwned>(
         &self,
         node: usize,
         path: &str,
         body: &Value,
     ) -> Result<T, String> {
-        let place = self.places.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
-        self.orders.order(place.admin, path, Some(body)).await
+        let location = self.locations.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
+        self.change_client.order(location.admin, path, Some(body)).await
     }
 
     /// Returns the layout of every node that responds, newest first.
     pub async fn layouts(&self) -> Vec<(usize, LayoutInfo)> {
-        let asked = (1..=self.machines())
-            .map(|node| async move { Some((node, self.look(node, "/v1/layout").await.ok()?)) });
-        let mut told: Vec<(usize, LayoutInfo)> =
-            join_all(asked).await.into_iter().flatten().collect();
-        told.sort_by_key(|(_, layout)| std::cmp::Reverse(layout.version));
-        told
+        let queries = (1..=self.machines())
+            .map(|node| async move { Some((node, self.query(node, "/v1/layout").await.ok()?)) });
+        let mut layouts: Vec<(usize, LayoutInfo)> =
+            join_all(queries).await.into_iter().flatten().collect();
+        layouts.sort_by_key(|(_, layout)| std::cmp::Reverse(layout.version));
+        layouts
     }
 
     /// Returns the newest layout that any node reports.
@@ -105,22 +105,22 @@ impl Operator {
         self.layouts().await.into_iter().next().map(|(_, layout)| layout)
     }
 
-    /// Replaces the staged changes with `wishes` and returns the resulting plan.
+    /// Replaces the staged changes with `changes` and returns the resulting plan.
     ///
     /// # Errors
     /// Returns the error message of the failed request.
     pub async fn stage(
         &self,
         node: usize,
-        wishes: Vec<StagedChange>,
+        changes: Vec<StagedChange>,
     ) -> Result<PlanReport, String> {
-        let standing: LayoutInfo = self.look(node, "/v1/layout").await?;
-        if !standing.staged.is_empty() {
-            self.order::<LayoutInfo>(node, "/v1/layout/clear", &json!({})).await?;
+        let current: LayoutInfo = self.query(node, "/v1/layout").await?;
+        if !current.staged.is_empty() {
+            self.post::<LayoutInfo>(node, "/v1/layout/clear", &json!({})).await?;
         }
-        let wishes = json!(StageRequest { wishes });
-        self.order::<LayoutInfo>(node, "/v1/layout/stage", &wishes).await?;
-        self.look(node, "/v1/layout/plan").await
+        let changes = json!(StageRequest { wishes: changes });
+        self.post::<LayoutInfo>(node, "/v1/layout/stage", &changes).await?;
+        self.query(node, "/v1/layout/plan").await
     }
 
     /// Commits the staged changes.
@@ -129,7 +129,7 @@ impl Operator {
     /// Returns the error message of the failed request.
     pub async fn commit(&self, node: usize, dangers: DangerPolicy) -> Result<LayoutInfo, String> {
         let force = dangers != DangerPolicy::Refused;
-        self.order(node, "/v1/layout/commit", &json!({ "force": force })).await
+        self.post(node, "/v1/layout/commit", &json!({ "force": force })).await
     }
 
     /// Cancels the plan in progress.
@@ -137,38 +137,43 @@ impl Operator {
     /// # Errors
     /// Returns the error message of the failed request.
     pub async fn cancel(&self, node: usize) -> Result<LayoutInfo, String> {
-        self.order(node, "/v1/layout/cancel", &json!({})).await
+        self.post(node, "/v1/layout/cancel", &json!({})).await
     }
 
     /// Waits until every member reports that the last plan has completed, and returns the final
     /// layout.
     ///
     /// # Errors
-    /// Returns an error with the pending transfers if the plan does not complete within `patience`.
-    pub async fn await_end(&self, patience: Duration) -> anyhow::Result<LayoutInfo> {
+    /// Returns an error with the pending transfers if the plan does not complete within `timeout`.
+    pub async fn await_end(&self, timeout: Duration) -> anyhow::Result<LayoutInfo> {
         let began = self.clock.monotonic();
         loop {
-            let told = self.layouts().await;
-            let (_, last) = told.first().context("no node returned its layout")?;
+            let layouts = self.layouts().await;
+            let (_, last) = layouts.first().context("no node returned its layout")?;
             let agrees = |member: &usize| {
-                told.iter().any(|(node, layout)| node == member && layout.version == last.version)
+                layouts
+                    .iter()
+                    .any(|(node, layout)| node == member && layout.version == last.version)
             };
-            if !last.is_moving && who_is_member(last).iter().all(agrees) {
+            if !last.is_moving && all_members(last).iter().all(agrees) {
                 return Ok(last.clone());
             }
-            if self.clock.monotonic().since(began) > patience {
-                bail!("the plan did not complete within {patience:?}: {}", self.waits(&told).await);
+            if self.clock.monotonic().since(began) > timeout {
+                bail!(
+                    "the plan did not complete within {timeout:?}: {}",
+                    self.describe_pending(&layouts).await
+                );
             }
-            self.clock.sleep(AGAIN).await;
+            self.clock.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Describes the layout versions and transfers that a plan is waiting for.
-    async fn waits(&self, told: &[(usize, LayoutInfo)]) -> String {
+    async fn describe_pending(&self, layouts: &[(usize, LayoutInfo)]) -> String {
         let versions: Vec<String> =
-            told.iter().map(|(node, layout)| format!("n{node} {}", layout.version)).collect();
-        let Some((node, _)) = told.first() else { return String::new() };
-        let transfers = self.look::<Transfers>(*node, "/v1/transfers").await;
+            layouts.iter().map(|(node, layout)| format!("n{node} {}", layout.version)).collect();
+        let Some((node, _)) = layouts.first() else { return String::new() };
+        let transfers = self.query::<Transfers>(*node, "/v1/transfers").await;
         format!("layout versions {}; {transfers:?}", versions.join(", "))
     }
 }

@@ -11,35 +11,35 @@ use anyhow::Context;
 use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
 use tokio::sync::oneshot;
 
-use crate::arena::{Arena, Clocks, Plan, library};
-use crate::checker::suite::{self, Demands, Promise, worst};
+use crate::checker::suite::{self, Guarantee, Requirements, worst};
 use crate::checker::{Finding, Verdict, Violation};
 use crate::history::{History, parse};
-use crate::nemesis::{Effect, Kind, Mix, Nemesis, Schedule, tell};
-use crate::operator::{Operator, who_is_member, who_stays};
-use crate::place::Tuning;
-use crate::report::shelf::Shelf;
-use crate::workload::{BUCKET, Ground, Workload};
+use crate::nemesis::{Effect, Kind, Mix, Nemesis, Schedule, summarize};
+use crate::node_location::Tuning;
+use crate::operator::{Operator, all_members, remaining_members};
+use crate::report::directory::ReportDirectory;
+use crate::testbed::{ClockSource, Testbed, TestbedConfig, faketime_library};
+use crate::workload::{BUCKET, Workload, WorkloadContext};
 
 /// Maximum time after healing for the cluster to become fully available.
-const HEALING: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Period in which every request must succeed for the cluster to count as available.
-const CALM: Duration = Duration::from_secs(5);
+const STABLE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
 /// offset, and this bound includes the detection delay.
 const SKEW: Duration = Duration::from_secs(10);
 
 /// Maximum time for a layout plan to complete after all faults have ended.
-const MOVING: Duration = Duration::from_secs(120);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of spare machines in runs with membership changes.
 const SPARES: usize = 2;
 
 /// The configuration of a run.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct RunConfig {
     /// Path of the server binary.
     pub binary: PathBuf,
     /// The workload that the clients run.
@@ -58,12 +58,12 @@ pub struct Order {
     /// is one, and otherwise to the run directory.
     pub history: Option<PathBuf>,
     /// Directory for histories and HTML reports.
-    pub shelf: Option<Shelf>,
+    pub shelf: Option<ReportDirectory>,
 }
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Ran {
+pub struct RunResult {
     /// The verdicts of the checkers on the history.
     pub verdicts: Vec<Verdict>,
     /// Violations that the runner detected outside the history.
@@ -78,7 +78,7 @@ pub struct Ran {
     pub page: Option<PathBuf>,
 }
 
-impl Order {
+impl RunConfig {
     fn spares(&self) -> usize {
         if self.mix.changes_members() { SPARES } else { 0 }
     }
@@ -92,7 +92,7 @@ impl Order {
     }
 }
 
-impl Ran {
+impl RunResult {
     /// Returns whether all checks passed and, if faults were scheduled, at least one took effect.
     #[must_use]
     pub fn held(&self) -> bool {
@@ -133,71 +133,72 @@ impl Ran {
 /// # Errors
 /// Returns an error if the cluster cannot be created or controlled, or if the history cannot be
 /// read. Violations are reported in the result.
-pub async fn run(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Ran> {
-    let clocks = match library() {
-        Some(library) if order.mix.has(Kind::Clock) => Clocks::Set(library),
-        _ => Clocks::True,
+pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunResult> {
+    let clocks = match faketime_library() {
+        Some(library) if config.mix.has(Kind::Clock) => ClockSource::Set(library),
+        _ => ClockSource::True,
     };
-    let plan = Plan {
-        binary: order.binary.clone(),
-        nodes: order.nodes,
-        spares: order.spares(),
-        seed: order.seed,
+    let plan = TestbedConfig {
+        binary: config.binary.clone(),
+        nodes: config.nodes,
+        spares: config.spares(),
+        seed: config.seed,
         tuning: Tuning::Hasty,
         clocks,
     };
-    let mut arena = Arena::build(&plan, Arc::clone(&clock)).await?;
-    let path = match (&order.history, &order.shelf) {
+    let mut testbed = Testbed::build(&plan, Arc::clone(&clock)).await?;
+    let path = match (&config.history, &config.shelf) {
         (Some(path), _) => path.clone(),
-        (None, Some(shelf)) => shelf.history(&order.stem()),
-        (None, None) => arena.folder().path().join("history.jsonl"),
+        (None, Some(reports)) => reports.history(&config.stem()),
+        (None, None) => testbed.folder().path().join("history.jsonl"),
     };
     let file = File::create(&path)
         .with_context(|| format!("cannot create history file {}", path.display()))?;
     let history = History::new(Arc::clone(&clock), Box::new(BufWriter::new(file)));
     let (notes, effects) = (Vec::new(), Vec::new());
-    let mut stage = Stage { order, clock, notes, effects, demands: demands(order) };
-    let ended = stage.play(&mut arena, history).await;
-    let ground = ended.inspect_err(|_| arena.folder().keep())?;
-    ground.history().finish()?;
-    for fallen in arena.cluster_mut().fallen() {
-        ground.violation(fallen);
+    let mut runner = Runner { config, clock, notes, effects, requirements: requirements(config) };
+    let ended = runner.execute(&mut testbed, history).await;
+    let context = ended.inspect_err(|_| testbed.folder().keep())?;
+    context.history().finish()?;
+    for exit in testbed.cluster_mut().fallen() {
+        context.violation(exit);
     }
     let text = std::fs::read_to_string(&path)?;
     let entries = parse(&text)?;
-    let verdicts = suite::check(&entries, &stage.demands)?;
-    let mut ran = Ran {
+    let verdicts = suite::check(&entries, &runner.requirements)?;
+    let mut result = RunResult {
         verdicts,
-        violations: ground.violations(),
-        notes: stage.notes,
-        effects: stage.effects,
+        violations: context.violations(),
+        notes: runner.notes,
+        effects: runner.effects,
         folder: None,
         page: None,
     };
-    if !ran.is_whole() {
-        arena.folder().keep();
-        ran.folder = Some(arena.folder().path().to_owned());
+    if !result.is_whole() {
+        testbed.folder().keep();
+        result.folder = Some(testbed.folder().path().to_owned());
     }
-    if let Some(shelf) = &order.shelf {
-        let all = [vec![ran.as_verdict()], ran.verdicts.clone()].concat();
-        ran.page = Some(shelf.keep(&order.stem(), &stage.demands.told(), &entries, all)?);
+    if let Some(reports) = &config.shelf {
+        let all = [vec![result.as_verdict()], result.verdicts.clone()].concat();
+        result.page =
+            Some(reports.keep(&config.stem(), &runner.requirements.told(), &entries, all)?);
     }
-    Ok(ran)
+    Ok(result)
 }
 
 /// Returns the guarantees that a run must meet.
-fn demands(order: &Order) -> Demands {
-    let mut demands = demands_of(order.workload);
-    if order.mix.has(Kind::Clock) {
-        demands.skew = SKEW;
+fn requirements(config: &RunConfig) -> Requirements {
+    let mut requirements = workload_requirements(config.workload);
+    if config.mix.has(Kind::Clock) {
+        requirements.skew = SKEW;
     }
-    demands
+    requirements
 }
 
 /// Returns the guarantees that a workload must meet, based on the consistency level of its bucket.
 #[must_use]
-pub fn demands_of(workload: Workload) -> Demands {
-    let promise = Promise::of_level(workload.level());
+pub fn workload_requirements(workload: Workload) -> Requirements {
+    let promise = Guarantee::of_level(workload.level());
     let workload = match workload {
         Workload::Siblings => suite::Workload::Siblings,
         Workload::Set => suite::Workload::Set,
@@ -212,137 +213,145 @@ pub fn demands_of(workload: Workload) -> Demands {
         | Workload::Multipart
         | Workload::KvRegister => suite::Workload::Register,
     };
-    Demands::usual(workload, promise)
+    Requirements::usual(workload, promise)
 }
 
-struct Stage<'a> {
-    order: &'a Order,
+struct Runner<'a> {
+    config: &'a RunConfig,
     clock: Arc<OsClock>,
     notes: Vec<String>,
     effects: Vec<Effect>,
-    demands: Demands,
+    requirements: Requirements,
 }
 
-impl Stage<'_> {
-    async fn play(&mut self, arena: &mut Arena, history: History) -> anyhow::Result<Arc<Ground>> {
-        let places = arena.cluster().places();
-        let client = arena.client().clone();
-        self.order.workload.make_bucket(arena.cluster(), &client, BUCKET).await?;
-        let operator = Operator::new(places.clone(), Arc::clone(&self.clock))?;
-        let ground = Ground::new(client, Arc::clone(&self.clock), places, history);
-        ground.ask(arena.cluster().members().to_vec());
-        self.order.workload.prepare(&ground, self.order.seed).await;
-        let clients = self.start(&ground);
+impl Runner<'_> {
+    async fn execute(
+        &mut self,
+        testbed: &mut Testbed,
+        history: History,
+    ) -> anyhow::Result<Arc<WorkloadContext>> {
+        let locations = testbed.cluster().places();
+        let client = testbed.client().clone();
+        self.config.workload.make_bucket(testbed.cluster(), &client, BUCKET).await?;
+        let operator = Operator::new(locations.clone(), Arc::clone(&self.clock))?;
+        let context = WorkloadContext::new(client, Arc::clone(&self.clock), locations, history);
+        context.ask(testbed.cluster().members().to_vec());
+        self.config.workload.prepare(&context, self.config.seed).await;
+        let clients = self.start(&context);
         let schedule = self.schedule();
         let (own, clock) = (Arc::clone(&operator), Arc::clone(&self.clock));
-        let nemesis = Nemesis::new(arena, &ground, own, clock);
+        let nemesis = Nemesis::new(testbed, &context, own, clock);
         let done = nemesis.run(&schedule).await?;
-        for fallen in done.fallen {
-            ground.violation(fallen);
+        for exit in done.fallen {
+            context.violation(exit);
         }
-        self.notes.extend(tell(&done.effects));
+        self.notes.extend(summarize(&done.effects));
         self.effects = done.effects;
         let healed = self.clock.monotonic();
-        if let Err(error) = self.heal(arena, &ground, &operator).await {
-            ground.violation(format!("a node did not recover: {error:#}"));
+        if let Err(error) = self.heal(testbed, &context, &operator).await {
+            context.violation(format!("a node did not recover: {error:#}"));
         }
-        self.await_calm(&ground).await;
-        self.demands.progress_within = self.clock.monotonic().since(healed);
-        if self.order.mix.changes_members() {
-            self.await_members(arena, &ground, &operator).await?;
+        self.await_availability(&context).await;
+        self.requirements.progress_within = self.clock.monotonic().since(healed);
+        if self.config.mix.changes_members() {
+            self.await_members(testbed, &context, &operator).await?;
         }
-        self.clock.sleep(CALM).await;
-        ground.stop();
+        self.clock.sleep(STABLE_PERIOD).await;
+        context.stop();
         for client in clients {
             client.await.context("a test client panicked")?;
         }
-        match arena.settle().await {
+        match testbed.settle().await {
             Ok(took) => self.notes.push(format!(
                 "all replicas were verified in sync {:.1} s later",
                 took.as_secs_f64()
             )),
-            Err(error) => ground.violation(format!("{error:#}")),
+            Err(error) => context.violation(format!("{error:#}")),
         }
-        ground.history().begin_final_reads(&ground.nodes());
-        self.order.workload.read_finally(&ground, self.order.seed).await;
-        if self.order.mix.has(Kind::BitFlips) || self.order.mix.has(Kind::Truncate) {
-            self.look_for_damage(arena, &ground).await?;
+        context.history().begin_final_reads(&context.nodes());
+        self.config.workload.read_finally(&context, self.config.seed).await;
+        if self.config.mix.has(Kind::BitFlips) || self.config.mix.has(Kind::Truncate) {
+            self.scrub_for_corruption(testbed, &context).await?;
         }
-        let figures = arena.switch().figures();
-        self.notes.push(format!("packets between nodes: {figures:?}"));
-        Ok(ground)
+        let stats = testbed.switch().figures();
+        self.notes.push(format!("packets between nodes: {stats:?}"));
+        Ok(context)
     }
 
     /// Heals all faults and waits until every remaining member is ready.
     async fn heal(
         &self,
-        arena: &mut Arena,
-        ground: &Ground,
+        testbed: &mut Testbed,
+        context: &WorkloadContext,
         operator: &Operator,
     ) -> anyhow::Result<()> {
-        arena.heal().await?;
-        if self.order.mix.changes_members() {
+        testbed.heal().await?;
+        if self.config.mix.changes_members() {
             // Exclude leaving members, because they can be removed at any moment.
             let layout = operator.layout().await.context("no node returned its layout")?;
-            let members = who_stays(&layout);
-            ground.ask(members.clone());
-            arena.cluster_mut().note_members(members);
+            let members = remaining_members(&layout);
+            context.ask(members.clone());
+            testbed.cluster_mut().note_members(members);
         }
-        arena.await_ready().await
+        testbed.await_ready().await
     }
 
     /// Waits for the last plan to complete under load, then kills all non-members to verify that
     /// the cluster no longer needs them.
     async fn await_members(
         &mut self,
-        arena: &mut Arena,
-        ground: &Ground,
+        testbed: &mut Testbed,
+        context: &WorkloadContext,
         operator: &Operator,
     ) -> anyhow::Result<()> {
         let began = self.clock.monotonic();
-        let layout = match operator.await_end(MOVING).await {
+        let layout = match operator.await_end(REBALANCE_TIMEOUT).await {
             Ok(layout) => layout,
             Err(error) => {
-                ground.violation(format!("{error:#}"));
+                context.violation(format!("{error:#}"));
                 return Ok(());
             }
         };
         let took = self.clock.monotonic().since(began).as_secs_f64();
-        let members = who_is_member(&layout);
-        let wanted = ground.nodes();
+        let members = all_members(&layout);
+        let wanted = context.nodes();
         if members != wanted {
-            ground.violation(format!("expected members {wanted:?}, but found {members:?}"));
+            context.violation(format!("expected members {wanted:?}, but found {members:?}"));
         }
         for other in (1..=operator.machines()).filter(|node| !members.contains(node)) {
-            if arena.is_ready(other).await? {
-                ground.violation(format!(
+            if testbed.is_ready(other).await? {
+                context.violation(format!(
                     "node {other} is not a member but reports that it is ready"
                 ));
             }
-            arena.cluster_mut().kill(other)?;
+            testbed.cluster_mut().kill(other)?;
         }
         self.notes.push(format!(
             "layout version {}: the last plan completed {took:.1} s later; the members are \
              {members:?}, and all other nodes were stopped",
             layout.version
         ));
-        ground.ask(members.clone());
-        arena.cluster_mut().note_members(members);
+        context.ask(members.clone());
+        testbed.cluster_mut().note_members(members);
         Ok(())
     }
 
     /// Waits for two full scrubs and records the corruption counts. Corruption found by the first
     /// scrub is repaired from intact replicas, so the second scrub should find none.
-    async fn look_for_damage(&mut self, arena: &Arena, ground: &Ground) -> anyhow::Result<()> {
-        let read = arena.damage_found().await?;
+    async fn scrub_for_corruption(
+        &mut self,
+        testbed: &Testbed,
+        context: &WorkloadContext,
+    ) -> anyhow::Result<()> {
+        let read = testbed.damage_found().await?;
         let mut rounds = vec![read];
         // The first round to finish was already in progress, so the first wait covers two rounds.
         for scrubs in [2, 1] {
-            if !arena.await_scrubs(scrubs).await? {
-                ground.violation("the nodes did not finish scrubbing in time".to_owned());
+            if !testbed.await_scrubs(scrubs).await? {
+                context.violation("the nodes did not finish scrubbing in time".to_owned());
                 return Ok(());
             }
-            rounds.push(arena.damage_found().await?);
+            rounds.push(testbed.damage_found().await?);
         }
         self.notes.push(format!(
             "corruption count per node since its start, sampled after the final reads and after \
@@ -352,50 +361,51 @@ impl Stage<'_> {
     }
 
     fn schedule(&self) -> Schedule {
-        let Order { mix, nodes, span, seed, .. } = self.order;
-        let machines = nodes + self.order.spares();
-        let schedule = Schedule::draw(mix.kinds(), machines, *span, *seed);
+        let RunConfig { mix, nodes, span: duration, seed, .. } = self.config;
+        let machines = nodes + self.config.spares();
+        let schedule = Schedule::draw(mix.kinds(), machines, *duration, *seed);
         print!("{schedule}");
         schedule
     }
 
-    fn start(&self, ground: &Arc<Ground>) -> Vec<oneshot::Receiver<()>> {
+    fn start(&self, context: &Arc<WorkloadContext>) -> Vec<oneshot::Receiver<()>> {
         let start = |_| {
             let (sender, ended) = oneshot::channel();
-            let hand = ground.hand(self.order.seed);
-            let workload = self.order.workload;
+            let worker = context.hand(self.config.seed);
+            let workload = self.config.workload;
             let work = async move {
-                workload.work(hand).await;
+                workload.work(worker).await;
                 // The receiver is gone if the run was aborted.
                 let _ = sender.send(());
             };
             TokioTasks::current().spawn("client", Box::pin(work)).detach();
             ended
         };
-        (0..self.order.clients).map(start).collect()
+        (0..self.config.clients).map(start).collect()
     }
 
     /// Waits until all requests have succeeded for [`CALM`].
-    async fn await_calm(&mut self, ground: &Ground) {
+    async fn await_availability(&mut self, context: &WorkloadContext) {
         let began = self.clock.monotonic();
-        let mut calm = Duration::ZERO;
+        let mut stable_for = Duration::ZERO;
         let step = Duration::from_millis(250);
-        drop(ground.take_tally());
+        drop(context.take_tally());
         loop {
             self.clock.sleep(step).await;
-            let tally = ground.take_tally();
+            let counts = context.take_tally();
             let waited = self.clock.monotonic().since(began);
-            calm = if tally.refused == 0 { calm + step } else { Duration::ZERO };
-            if calm >= CALM {
-                let after = waited.saturating_sub(CALM).as_secs_f64();
+            stable_for = if counts.refused == 0 { stable_for + step } else { Duration::ZERO };
+            if stable_for >= STABLE_PERIOD {
+                let after = waited.saturating_sub(STABLE_PERIOD).as_secs_f64();
                 self.notes
                     .push(format!("the cluster was fully available {after:.1} s after healing"));
                 return;
             }
-            if waited > HEALING {
-                let example = tally.example.unwrap_or_default();
-                ground
-                    .violation(format!("requests still fail {HEALING:?} after healing: {example}"));
+            if waited > RECOVERY_TIMEOUT {
+                let example = counts.example.unwrap_or_default();
+                context.violation(format!(
+                    "requests still fail {RECOVERY_TIMEOUT:?} after healing: {example}"
+                ));
                 return;
             }
         }
@@ -407,14 +417,14 @@ mod tests {
     use std::path::PathBuf;
     use std::time::Duration;
 
-    use super::{Order, Promise, demands};
+    use super::{Guarantee, RunConfig, requirements};
     use crate::nemesis::Mix;
     use crate::workload::Workload;
 
     #[test]
-    fn a_run_is_held_to_all_that_its_bucket_promises() {
+    fn requirements_match_the_consistency_level_of_the_bucket() {
         let promise = |workload| {
-            let order = Order {
+            let config = RunConfig {
                 binary: PathBuf::new(),
                 workload,
                 mix: Mix::default(),
@@ -425,7 +435,7 @@ mod tests {
                 history: None,
                 shelf: None,
             };
-            demands(&order).promise
+            requirements(&config).promise
         };
 
         for strong in [
@@ -438,10 +448,10 @@ mod tests {
             Workload::KvRegister,
             Workload::Versions,
         ] {
-            assert_eq!(promise(strong), Promise::Linearizable, "{strong}");
+            assert_eq!(promise(strong), Guarantee::Linearizable, "{strong}");
         }
-        assert_eq!(promise(Workload::DeleteRecreate), Promise::Regular);
-        assert_eq!(promise(Workload::Lww), Promise::Converging);
-        assert_eq!(promise(Workload::Siblings), Promise::Converging);
+        assert_eq!(promise(Workload::DeleteRecreate), Guarantee::Regular);
+        assert_eq!(promise(Workload::Lww), Guarantee::Converging);
+        assert_eq!(promise(Workload::Siblings), Guarantee::Converging);
     }
 }

@@ -12,17 +12,17 @@ use quorate::env::{Clock, OsClock, TokioTasks};
 use crate::client::{Client, Outcome};
 use crate::cluster::Cluster;
 use crate::history::History;
-use crate::load::{BUCKET, Load, Tolerance};
+use crate::load::{BUCKET, FailurePolicy, Load};
 
 /// Number of nodes in each scenario.
 const NODES: usize = 3;
 
 /// Time allowed for failure detection. After this time, requests to the surviving nodes must not
 /// fail.
-const DETECTION: Duration = Duration::from_secs(3);
+const DETECTION_TIME: Duration = Duration::from_secs(3);
 
 /// Client request timeout.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Number of clients.
 const CLIENTS: u64 = 8;
@@ -54,7 +54,7 @@ pub struct Verdict {
     pub folder: Option<PathBuf>,
 }
 
-struct Stage {
+struct Fixture {
     cluster: Cluster,
     probe: Client,
     load: Arc<Load>,
@@ -70,38 +70,38 @@ struct Stage {
 /// Returns an error if the cluster cannot be started or controlled. Violations are reported in the
 /// verdict.
 pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
-    let mut stage = Stage::set(options).await?;
-    let clients = stage.load.start(&TokioTasks::current(), CLIENTS, options.seed);
+    let mut fixture = Fixture::start(options).await?;
+    let clients = fixture.load.start(&TokioTasks::current(), CLIENTS, options.seed);
     let third = options.span / 3;
     let victim = 1 + usize::try_from(options.seed % NODES as u64)?;
     let others = (1..=NODES).filter(|node| *node != victim).collect();
-    stage.clock.sleep(third).await;
+    fixture.clock.sleep(third).await;
 
-    stage.load.ask(others);
-    stage.cluster.kill(victim)?;
-    stage.load.history().nemesis("kill", Some(victim));
-    stage.clock.sleep(DETECTION).await;
-    stage.load.tolerate(Tolerance::Nothing);
-    stage.load.take_counts();
-    stage.clock.sleep(third).await;
-    stage.load.tolerate(Tolerance::Failures);
-    let served = stage.load.take_counts();
+    fixture.load.ask(others);
+    fixture.cluster.kill(victim)?;
+    fixture.load.history().nemesis("kill", Some(victim));
+    fixture.clock.sleep(DETECTION_TIME).await;
+    fixture.load.tolerate(FailurePolicy::Nothing);
+    fixture.load.take_counts();
+    fixture.clock.sleep(third).await;
+    fixture.load.tolerate(FailurePolicy::Failures);
+    let served = fixture.load.take_counts();
     if served.values().sum::<u64>() == 0 {
-        stage.load.violation("no requests were sent to the two surviving nodes".to_owned());
+        fixture.load.violation("no requests were sent to the two surviving nodes".to_owned());
     }
 
-    stage.return_node(victim).await?;
-    stage.load.ask((1..=NODES).collect());
-    stage.load.take_counts();
-    stage.clock.sleep(third).await;
-    let served = stage.load.take_counts();
+    fixture.restart_node(victim).await?;
+    fixture.load.ask((1..=NODES).collect());
+    fixture.load.take_counts();
+    fixture.clock.sleep(third).await;
+    let served = fixture.load.take_counts();
     if !served.contains_key(&(victim, "ok")) {
-        stage
+        fixture
             .load
             .violation(format!("node {victim} served no requests after its restart: {served:?}"));
     }
-    stage.load.stop(clients).await;
-    stage.close().await
+    fixture.load.stop(clients).await;
+    fixture.finish().await
 }
 
 /// Kills all nodes with SIGKILL under load and restarts them. Verifies that every node returns
@@ -111,45 +111,45 @@ pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
 /// Returns an error if the cluster cannot be started or controlled. Violations are reported in the
 /// verdict.
 pub async fn kill_all(options: &Options) -> anyhow::Result<Verdict> {
-    let mut stage = Stage::set(options).await?;
-    let clients = stage.load.start(&TokioTasks::current(), CLIENTS, options.seed);
-    stage.clock.sleep(options.span / 2).await;
+    let mut fixture = Fixture::start(options).await?;
+    let clients = fixture.load.start(&TokioTasks::current(), CLIENTS, options.seed);
+    fixture.clock.sleep(options.span / 2).await;
 
-    stage.cluster.kill_all()?;
-    stage.load.history().nemesis("kill all", None);
-    stage.clock.sleep(Duration::from_secs(1)).await;
+    fixture.cluster.kill_all()?;
+    fixture.load.history().nemesis("kill all", None);
+    fixture.clock.sleep(Duration::from_secs(1)).await;
     for node in 1..=NODES {
-        stage.cluster.start_node(node)?;
+        fixture.cluster.start_node(node)?;
     }
     for node in 1..=NODES {
-        stage.return_node(node).await?;
+        fixture.restart_node(node).await?;
     }
-    stage.load.take_counts();
-    stage.clock.sleep(options.span / 2).await;
-    let served = stage.load.take_counts();
+    fixture.load.take_counts();
+    fixture.clock.sleep(options.span / 2).await;
+    let served = fixture.load.take_counts();
     for node in (1..=NODES).filter(|node| !served.contains_key(&(*node, "ok"))) {
-        stage
+        fixture
             .load
             .violation(format!("node {node} served no requests after its restart: {served:?}"));
     }
-    stage.load.stop(clients).await;
-    stage.close().await
+    fixture.load.stop(clients).await;
+    fixture.finish().await
 }
 
-impl Stage {
-    async fn set(options: &Options) -> anyhow::Result<Self> {
+impl Fixture {
+    async fn start(options: &Options) -> anyhow::Result<Self> {
         let clock = Arc::new(OsClock::new());
-        let probe = Client::nobody(Arc::clone(&clock), PATIENCE)?;
+        let probe = Client::nobody(Arc::clone(&clock), REQUEST_TIMEOUT)?;
         let mut cluster = Cluster::start(&options.binary, NODES, Arc::clone(&clock))?;
         let credentials = match cluster.form(&probe).await {
             Ok(credentials) => credentials,
             Err(error) => {
-                let folder = cluster.keep_folder();
-                return Err(error.context(format!("see {}", folder.display())));
+                let directory = cluster.keep_folder();
+                return Err(error.context(format!("see {}", directory.display())));
             }
         };
-        let client = Client::new(credentials, Arc::clone(&clock), PATIENCE)?;
-        make_bucket(&client, &cluster).await?;
+        let client = Client::new(credentials, Arc::clone(&clock), REQUEST_TIMEOUT)?;
+        create_bucket(&client, &cluster).await?;
         let history = History::new(Arc::clone(&clock), open_history(options)?);
         let load = Load::new(client, Arc::clone(&clock), cluster.endpoints(), history);
         Ok(Self { cluster, probe, load, clock })
@@ -157,7 +157,7 @@ impl Stage {
 
     /// Restarts a node and waits until it is ready. Records a violation if the node does not become
     /// ready.
-    async fn return_node(&mut self, number: usize) -> anyhow::Result<()> {
+    async fn restart_node(&mut self, number: usize) -> anyhow::Result<()> {
         self.cluster.start_node(number)?;
         self.load.history().nemesis("start", Some(number));
         if let Err(error) = self.cluster.wait_ready(&self.probe, number).await {
@@ -166,10 +166,10 @@ impl Stage {
         Ok(())
     }
 
-    async fn close(mut self) -> anyhow::Result<Verdict> {
+    async fn finish(mut self) -> anyhow::Result<Verdict> {
         self.load.audit().await;
-        for fallen in self.cluster.fallen() {
-            self.load.violation(fallen);
+        for exit in self.cluster.fallen() {
+            self.load.violation(exit);
         }
         self.load.history().finish()?;
         let (operations, keys) = self.load.size();
@@ -177,12 +177,12 @@ impl Stage {
             self.load.violation("no write was acknowledged, so nothing was tested".to_owned());
         }
         let violations = self.load.violations();
-        let folder = (!violations.is_empty()).then(|| self.cluster.keep_folder());
-        Ok(Verdict { operations, keys, violations, folder })
+        let directory = (!violations.is_empty()).then(|| self.cluster.keep_folder());
+        Ok(Verdict { operations, keys, violations, folder: directory })
     }
 }
 
-async fn make_bucket(client: &Client, cluster: &Cluster) -> anyhow::Result<()> {
+async fn create_bucket(client: &Client, cluster: &Cluster) -> anyhow::Result<()> {
     let first = cluster.endpoints().into_iter().next().context("the cluster has no nodes")?;
     match client.create_bucket(first, BUCKET, None).await {
         Outcome::Ok(()) => Ok(()),

@@ -22,23 +22,23 @@ use quorate_jepsen::load::Load;
 
 /// The bug that the mock store simulates.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Flaw {
+enum Bug {
     None,
     /// Acknowledges every twentieth write without storing it.
-    Loses,
+    LostWrites,
     /// Responds to every twentieth write with 503 and an unknown outcome, and applies half of those
     /// writes.
-    Doubts,
+    IndeterminateWrites,
     /// Reports a definite failure but applies the write.
-    Lies,
+    FalseFailures,
     /// Corrupts one byte in every twentieth read.
-    Damages,
+    CorruptReads,
     /// Omits the first key from listings.
-    HidesOne,
+    IncompleteListings,
 }
 
 struct Store {
-    flaw: Flaw,
+    bug: Bug,
     objects: Mutex<BTreeMap<String, Bytes>>,
     count: Mutex<u64>,
 }
@@ -46,20 +46,20 @@ struct Store {
 type Shared = Arc<Store>;
 
 impl Store {
-    fn strikes(&self, flaw: Flaw) -> bool {
+    fn triggers(&self, bug: Bug) -> bool {
         let mut count = self.count.lock();
         *count += 1;
-        self.flaw == flaw && count.is_multiple_of(20)
+        self.bug == bug && count.is_multiple_of(20)
     }
 
     /// Returns the status, the outcome header, and whether to apply the write.
     fn write(&self) -> (StatusCode, Option<&'static str>, bool) {
-        if self.strikes(Flaw::Loses) {
+        if self.triggers(Bug::LostWrites) {
             (StatusCode::OK, None, false)
-        } else if self.strikes(Flaw::Doubts) {
+        } else if self.triggers(Bug::IndeterminateWrites) {
             let done = self.count.lock().is_multiple_of(40);
             (StatusCode::SERVICE_UNAVAILABLE, Some("unknown"), done)
-        } else if self.strikes(Flaw::Lies) {
+        } else if self.triggers(Bug::FalseFailures) {
             (StatusCode::SERVICE_UNAVAILABLE, Some("none"), true)
         } else {
             (StatusCode::OK, None, true)
@@ -93,7 +93,7 @@ async fn delete(State(store): State<Shared>, Path(key): Path<String>) -> Respons
 async fn read(State(store): State<Shared>, Path(key): Path<String>) -> Response {
     let body = store.objects.lock().get(&key).cloned();
     match body {
-        Some(body) if store.strikes(Flaw::Damages) => {
+        Some(body) if store.triggers(Bug::CorruptReads) => {
             let mut body = body.to_vec();
             body[0] ^= 1;
             body.into_response()
@@ -108,14 +108,14 @@ async fn list(
     Query(query): Query<BTreeMap<String, String>>,
 ) -> String {
     let prefix = query.get("prefix").cloned().unwrap_or_default();
-    let hidden = usize::from(store.flaw == Flaw::HidesOne);
+    let hidden = usize::from(store.bug == Bug::IncompleteListings);
     let objects = store.objects.lock();
     let keys = objects.keys().skip(hidden).filter(|key| key.starts_with(&prefix));
     keys.map(|key| format!("<Contents><Key>{key}</Key></Contents>")).collect()
 }
 
-async fn serve(flaw: Flaw, tasks: &TokioTasks) -> (SocketAddr, TaskHandle) {
-    let store = Store { flaw, objects: Mutex::default(), count: Mutex::default() };
+async fn serve(bug: Bug, tasks: &TokioTasks) -> (SocketAddr, TaskHandle) {
+    let store = Store { bug, objects: Mutex::default(), count: Mutex::default() };
     let router = Router::new()
         .route("/jepsen", get(list))
         .route("/jepsen/{*key}", get(read).put(put).delete(delete))
@@ -138,9 +138,9 @@ async fn serve(flaw: Flaw, tasks: &TokioTasks) -> (SocketAddr, TaskHandle) {
     (address, tasks.spawn("stand-in", Box::pin(accept)))
 }
 
-async fn violations(flaw: Flaw) -> Vec<String> {
+async fn violations(bug: Bug) -> Vec<String> {
     let tasks = TokioTasks::current();
-    let (address, server) = serve(flaw, &tasks).await;
+    let (address, server) = serve(bug, &tasks).await;
     let clock = Arc::new(OsClock::new());
     let credentials = Credentials {
         access_key_id: "id".to_owned(),
@@ -162,36 +162,36 @@ async fn violations(flaw: Flaw) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_honest_store_passes() {
-    assert_eq!(violations(Flaw::None).await, Vec::<String>::new());
+async fn correct_store_passes() {
+    assert_eq!(violations(Bug::None).await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_store_that_says_when_it_does_not_know_passes() {
-    assert_eq!(violations(Flaw::Doubts).await, Vec::<String>::new());
+async fn store_that_reports_indeterminate_writes_passes() {
+    assert_eq!(violations(Bug::IndeterminateWrites).await, Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn a_lost_acknowledged_write_is_found() {
-    assert!(!violations(Flaw::Loses).await.is_empty());
+    assert!(!violations(Bug::LostWrites).await.is_empty());
 }
 
 #[tokio::test]
-async fn a_write_that_happened_though_it_was_denied_is_found() {
-    assert!(!violations(Flaw::Lies).await.is_empty());
+async fn applied_write_reported_as_failed_is_found() {
+    assert!(!violations(Bug::FalseFailures).await.is_empty());
 }
 
 #[tokio::test]
 async fn a_changed_byte_is_found() {
-    assert!(!violations(Flaw::Damages).await.is_empty());
+    assert!(!violations(Bug::CorruptReads).await.is_empty());
 }
 
 #[tokio::test]
-async fn a_key_that_lists_leave_out_is_found() {
-    let violations = violations(Flaw::HidesOne).await;
+async fn key_missing_from_listings_is_found() {
+    let violations = violations(Bug::IncompleteListings).await;
 
     assert!(
-        violations.iter().any(|what| what.contains("missing from a listing")),
+        violations.iter().any(|message| message.contains("missing from a listing")),
         "{violations:?}"
     );
 }

@@ -17,24 +17,24 @@ use quorate::env::{Clock, Monotonic, UnixMillis};
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The wall-clock time at which every simulation starts: 2026-01-01 00:00:00 UTC.
-const BASE: UnixMillis = UnixMillis(1_767_225_600_000);
+const START_TIME: UnixMillis = UnixMillis(1_767_225_600_000);
 
 std::thread_local! {
-    static LATEST: Cell<Option<WorldTime>> = const { Cell::new(None) };
+    static CURRENT_TIME: Cell<Option<WorldTime>> = const { Cell::new(None) };
 }
 
 /// The true simulated time, shared by all components of one world.
 #[derive(Clone, Copy, Debug)]
 pub struct WorldTime {
-    began: tokio::time::Instant,
+    started: tokio::time::Instant,
 }
 
 impl WorldTime {
     /// Starts a new timeline on the paused clock of the current runtime.
     #[must_use]
     pub fn begin() -> Self {
-        let time = Self { began: tokio::time::Instant::now() };
-        LATEST.set(Some(time));
+        let time = Self { started: tokio::time::Instant::now() };
+        CURRENT_TIME.set(Some(time));
         time
     }
 
@@ -42,13 +42,13 @@ impl WorldTime {
     /// because it has no reference to a world.
     #[must_use]
     pub fn of_this_thread() -> Option<Self> {
-        LATEST.get()
+        CURRENT_TIME.get()
     }
 
     /// Returns the simulated time since the world started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.started.elapsed()
     }
 
     /// Sleeps for `duration`, rounded up to the timer resolution of one millisecond.
@@ -95,8 +95,8 @@ impl WallClock {
     pub fn now(&self) -> UnixMillis {
         let elapsed = self.time.elapsed();
         let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-        let truth = BASE.0.saturating_add(millis);
-        UnixMillis(truth.saturating_add_signed(self.skew.lock().at(elapsed)))
+        let true_millis = START_TIME.0.saturating_add(millis);
+        UnixMillis(true_millis.saturating_add_signed(self.skew.lock().at(elapsed)))
     }
 
     /// Steps the clock by `millis`. A negative value moves it backward.
@@ -162,7 +162,7 @@ mod tests {
     use super::{SimClock, WallClock, WorldTime};
 
     #[tokio::test(start_paused = true)]
-    async fn a_drifting_wall_clock_leaves_monotonic_time_alone() {
+    async fn wall_clock_drift_does_not_affect_monotonic_time() {
         let time = WorldTime::begin();
         let wall = Arc::new(WallClock::new(time));
         let clock = SimClock::boot(Arc::clone(&wall));

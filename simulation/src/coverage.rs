@@ -107,7 +107,7 @@ pub const MARKS: &[&str] = &[
 
 /// A pending crash: the node is killed when it next reaches the crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Armed {
+pub struct ArmedCrash {
     /// The node to kill.
     pub node: NodeId,
     /// The name of the crash point.
@@ -119,9 +119,9 @@ pub type Counts = BTreeMap<&'static str, u64>;
 
 #[derive(Default)]
 struct State {
-    passed: Counts,
-    died: Counts,
-    armed: Vec<Armed>,
+    hits: Counts,
+    crashes: Counts,
+    armed: Vec<ArmedCrash>,
 }
 
 /// The coverage counters of one run. Clones share the same state.
@@ -132,7 +132,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Schedules a crash for the next time that the node reaches the crash point.
-    pub fn arm(&self, armed: Armed) {
+    pub fn arm(&self, armed: ArmedCrash) {
         self.state.lock().armed.push(armed);
     }
 
@@ -143,29 +143,29 @@ impl Coverage {
 
     /// Records a hit of a coverage probe or crash point.
     pub fn pass(&self, name: &'static str) {
-        *self.state.lock().passed.entry(name).or_default() += 1;
+        *self.state.lock().hits.entry(name).or_default() += 1;
     }
 
     /// Returns whether `node` must crash at `point`. Each armed crash fires only once.
     #[must_use]
     pub fn dies(&self, node: NodeId, point: &'static str) -> bool {
         let mut state = self.state.lock();
-        let armed = state.armed.iter().position(|armed| *armed == Armed { node, point });
-        let Some(place) = armed else { return false };
-        state.armed.remove(place);
-        *state.died.entry(point).or_default() += 1;
+        let armed = state.armed.iter().position(|armed| *armed == ArmedCrash { node, point });
+        let Some(index) = armed else { return false };
+        state.armed.remove(index);
+        *state.crashes.entry(point).or_default() += 1;
         true
     }
 
     /// Returns the hit count of each coverage probe and crash point.
     #[must_use]
     pub fn passed(&self) -> Counts {
-        self.state.lock().passed.clone()
+        self.state.lock().hits.clone()
     }
 
     /// Returns the number of crashes injected at each crash point.
     #[must_use]
     pub fn died(&self) -> Counts {
-        self.state.lock().died.clone()
+        self.state.lock().crashes.clone()
     }
 }

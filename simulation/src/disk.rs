@@ -22,7 +22,7 @@ use rand::{Rng, SeedableRng};
 use crate::power::{Power, Step};
 
 /// The size of a write that is atomic even during a power failure.
-const PIECE_BYTES: usize = 512;
+const SECTOR_BYTES: usize = 512;
 const UNLIMITED: u64 = 1 << 50;
 
 /// An in-memory directory. Clones share the same disk, and [`SimDisk::crash`] creates the disk for
@@ -41,12 +41,12 @@ struct State {
     names: BTreeMap<String, FileNumber>,
     names_synced: BTreeMap<String, FileNumber>,
     names_unsynced: Vec<NameChange>,
-    files_made: FileNumber,
+    files_created: FileNumber,
     capacity: u64,
     sync_failures: u64,
-    folder_sync_failures: u64,
+    directory_sync_failures: u64,
     /// Whether file descriptors are available for opening files.
-    opens: bool,
+    can_open: bool,
     dead: bool,
 }
 
@@ -86,11 +86,11 @@ impl SimDisk {
             names: BTreeMap::new(),
             names_synced: BTreeMap::new(),
             names_unsynced: Vec::new(),
-            files_made: 0,
+            files_created: 0,
             capacity: UNLIMITED,
             sync_failures: 0,
-            folder_sync_failures: 0,
-            opens: true,
+            directory_sync_failures: 0,
+            can_open: true,
             dead: false,
         };
         Self { state: Arc::new(Mutex::new(state)), power }
@@ -100,21 +100,21 @@ impl SimDisk {
     /// clones and its open files become unusable.
     #[must_use]
     pub fn crash(&self, seed: u64, power: Power) -> Self {
-        let mut dice = StdRng::seed_from_u64(seed);
+        let mut rng = StdRng::seed_from_u64(seed);
         let next = Self::new(power);
         let mut old = self.state.lock();
         old.dead = true;
         let mut new = next.state.lock();
-        new.files_made = old.files_made;
+        new.files_created = old.files_created;
         new.capacity = old.capacity;
         new.names = old.names_synced.clone();
-        let kept = dice.random_range(0..=old.names_unsynced.len());
-        for change in &old.names_unsynced[..kept] {
+        let surviving = rng.random_range(0..=old.names_unsynced.len());
+        for change in &old.names_unsynced[..surviving] {
             change.apply(&mut new.names);
         }
         new.names_synced = new.names.clone();
         for (number, file) in &old.files {
-            new.files.insert(*number, file.crashed(&mut dice));
+            new.files.insert(*number, file.crashed(&mut rng));
         }
         drop(new);
         next
@@ -125,7 +125,8 @@ impl SimDisk {
     #[must_use]
     pub fn kill(&self, power: Power) -> Self {
         let mut old = self.state.lock();
-        let state = State { sync_failures: 0, folder_sync_failures: 0, opens: true, ..old.clone() };
+        let state =
+            State { sync_failures: 0, directory_sync_failures: 0, can_open: true, ..old.clone() };
         old.dead = true;
         Self { state: Arc::new(Mutex::new(state)), power }
     }
@@ -143,17 +144,17 @@ impl SimDisk {
 
     /// Makes the next `count` directory syncs fail. File syncs are not affected.
     pub fn fail_folder_syncs(&self, count: u64) {
-        self.state.lock().folder_sync_failures = count;
+        self.state.lock().directory_sync_failures = count;
     }
 
     /// Makes every attempt to open a file fail because no file descriptors are left.
     pub fn use_up_descriptors(&self) {
-        self.state.lock().opens = false;
+        self.state.lock().can_open = false;
     }
 
     /// Allows files to be opened again.
     pub fn free_descriptors(&self) {
-        self.state.lock().opens = true;
+        self.state.lock().can_open = true;
     }
 
     /// Reduces the capacity so that only 1,000 bytes remain free.
@@ -167,25 +168,25 @@ impl SimDisk {
         self.state.lock().capacity = UNLIMITED;
     }
 
-    /// Flips one bit in a file selected by `draw`. Returns `false` if all files are empty.
+    /// Flips one bit in a file selected by `random`. Returns `false` if all files are empty.
     #[must_use]
-    pub fn rot(&self, draw: u64) -> bool {
-        let Some((name, position)) = self.some_place(draw) else { return false };
-        self.flip_bit(&name, position, u8::try_from(draw % 8).unwrap_or_default());
+    pub fn rot(&self, random: u64) -> bool {
+        let Some((name, position)) = self.pick_position(random) else { return false };
+        self.flip_bit(&name, position, u8::try_from(random % 8).unwrap_or_default());
         true
     }
 
-    /// Makes a sector selected by `draw` unreadable. Returns `false` if all files are empty.
+    /// Makes a sector selected by `random` unreadable. Returns `false` if all files are empty.
     #[must_use]
-    pub fn lose_sector(&self, draw: u64) -> bool {
-        let Some((name, position)) = self.some_place(draw) else { return false };
-        let start = widened(position / PIECE_BYTES * PIECE_BYTES);
-        self.make_unreadable(&name, start..start + widened(PIECE_BYTES));
+    pub fn lose_sector(&self, random: u64) -> bool {
+        let Some((name, position)) = self.pick_position(random) else { return false };
+        let start = to_u64(position / SECTOR_BYTES * SECTOR_BYTES);
+        self.make_unreadable(&name, start..start + to_u64(SECTOR_BYTES));
         true
     }
 
     /// Selects a non-empty file and an offset in that file.
-    fn some_place(&self, draw: u64) -> Option<(String, usize)> {
+    fn pick_position(&self, random: u64) -> Option<(String, usize)> {
         let mut state = self.state.lock();
         let names: Vec<String> = state.names.keys().cloned().collect();
         let mut files = names.into_iter().filter_map(|name| {
@@ -193,9 +194,9 @@ impl SimDisk {
             (length > 0).then_some((name, length))
         });
         let files: Vec<(String, usize)> = files.by_ref().collect();
-        let draw = usize::try_from(draw >> 3).unwrap_or_default();
-        let (name, length) = files.get(draw % files.len().max(1))?;
-        Some((name.clone(), draw / files.len() % length))
+        let random = usize::try_from(random >> 3).unwrap_or_default();
+        let (name, length) = files.get(random % files.len().max(1))?;
+        Some((name.clone(), random / files.len() % length))
     }
 
     /// Flips one bit silently, so that only a checksum can detect the corruption.
@@ -225,7 +226,8 @@ impl SimDisk {
     pub fn cut(&self, name: &str, length: usize) {
         if let Some(file) = self.state.lock().file(name) {
             file.bytes.truncate(length);
-            *file = FileState::holding(std::mem::take(&mut file.bytes), &file.unreadable);
+            *file =
+                FileState::with_durable_bytes(std::mem::take(&mut file.bytes), &file.unreadable);
         }
     }
 
@@ -240,19 +242,19 @@ impl SimDisk {
         let mut state = self.state.lock();
         let number = state.create(name);
         state.names_synced.insert(name.to_owned(), number);
-        state.files.insert(number, FileState::holding(bytes, &[]));
+        state.files.insert(number, FileState::with_durable_bytes(bytes, &[]));
     }
 
     fn step(&self, state: &State, name: &'static str) -> Result<Step, StoreError> {
-        self.alive(state)?;
+        self.check_alive(state)?;
         match self.power.step(name) {
-            Step::Off => Err(off()),
+            Step::Off => Err(power_off_error()),
             step => Ok(step),
         }
     }
 
-    fn alive(&self, state: &State) -> Result<(), StoreError> {
-        if state.dead || self.power.is_off() { Err(off()) } else { Ok(()) }
+    fn check_alive(&self, state: &State) -> Result<(), StoreError> {
+        if state.dead || self.power.is_off() { Err(power_off_error()) } else { Ok(()) }
     }
 
     fn change_names(&self, name: &'static str, change: NameChange) -> Result<(), StoreError> {
@@ -260,7 +262,7 @@ impl SimDisk {
         let step = self.step(&state, name)?;
         change.apply(&mut state.names);
         state.names_unsynced.push(change);
-        survived(step)
+        check_completed(step)
     }
 }
 
@@ -271,30 +273,30 @@ impl State {
     }
 
     fn create(&mut self, name: &str) -> FileNumber {
-        self.files_made += 1;
-        self.names.insert(name.to_owned(), self.files_made);
-        self.files.insert(self.files_made, FileState::default());
-        self.files_made
+        self.files_created += 1;
+        self.names.insert(name.to_owned(), self.files_created);
+        self.files.insert(self.files_created, FileState::default());
+        self.files_created
     }
 
     fn used(&self) -> u64 {
         let numbers = self.names.values();
         numbers
             .filter_map(|number| self.files.get(number))
-            .map(|file| widened(file.bytes.len()))
+            .map(|file| to_u64(file.bytes.len()))
             .sum()
     }
 
-    fn room(&self) -> usize {
+    fn free_space(&self) -> usize {
         usize::try_from(self.capacity.saturating_sub(self.used())).unwrap_or(usize::MAX)
     }
 
     fn check_sync(&mut self) -> Result<(), StoreError> {
-        counted_down(&mut self.sync_failures)
+        consume_failure(&mut self.sync_failures)
     }
 
-    fn check_folder_sync(&mut self) -> Result<(), StoreError> {
-        counted_down(&mut self.folder_sync_failures)?;
+    fn check_directory_sync(&mut self) -> Result<(), StoreError> {
+        consume_failure(&mut self.directory_sync_failures)?;
         self.check_sync()
     }
 }
@@ -302,9 +304,9 @@ impl State {
 impl Disk for SimDisk {
     fn open(&self, name: &str, create: Create) -> Result<Arc<dyn DiskFile>, StoreError> {
         let mut state = self.state.lock();
-        self.alive(&state)?;
-        if !state.opens {
-            return Err(StoreError::TooManyFiles { path: simulated().join(name) });
+        self.check_alive(&state)?;
+        if !state.can_open {
+            return Err(StoreError::TooManyFiles { path: simulated_path().join(name) });
         }
         let number = match (state.names.get(name), create) {
             (Some(number), _) => *number,
@@ -313,7 +315,7 @@ impl Disk for SimDisk {
                 let step = self.step(&state, "disk: create")?;
                 let number = state.create(name);
                 state.names_unsynced.push(NameChange::Set(name.to_owned(), number));
-                survived(step)?;
+                check_completed(step)?;
                 number
             }
         };
@@ -322,7 +324,7 @@ impl Disk for SimDisk {
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
         let state = self.state.lock();
-        self.alive(&state)?;
+        self.check_alive(&state)?;
         Ok(state.names.keys().cloned().collect())
     }
 
@@ -342,8 +344,8 @@ impl Disk for SimDisk {
 
     fn sync_folder(&self) -> Result<(), StoreError> {
         let mut state = self.state.lock();
-        survived(self.step(&state, "disk: sync directory")?)?;
-        state.check_folder_sync()?;
+        check_completed(self.step(&state, "disk: sync directory")?)?;
+        state.check_directory_sync()?;
         state.names_unsynced.clear();
         state.names_synced = state.names.clone();
         Ok(())
@@ -367,7 +369,7 @@ impl SimFile {
         state: &mut State,
         work: impl FnOnce(&mut FileState) -> T,
     ) -> Result<T, StoreError> {
-        state.files.get_mut(&self.number).map(work).ok_or_else(off)
+        state.files.get_mut(&self.number).map(work).ok_or_else(power_off_error)
     }
 }
 
@@ -375,27 +377,27 @@ impl DiskFile for SimFile {
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
         let mut state = self.disk.state.lock();
         let step = self.disk.step(&state, "disk: write")?;
-        let room = state.room();
+        let free_space = state.free_space();
         let position =
             usize::try_from(position).map_err(|_| missing("write", "an out-of-range offset"))?;
         let mut bytes = buffers.concat();
         let wanted = bytes.len();
         self.with(&mut state, |file| {
             let overwritten = file.bytes.len().saturating_sub(position);
-            bytes.truncate(room.saturating_add(overwritten).min(wanted));
+            bytes.truncate(free_space.saturating_add(overwritten).min(wanted));
             let fits = bytes.len() == wanted;
             file.write(position, bytes);
             fits
         })?
         .then_some(())
-        .ok_or_else(|| StoreError::Full { path: simulated() })?;
-        survived(step)
+        .ok_or_else(|| StoreError::Full { path: simulated_path() })?;
+        check_completed(step)
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {
         let mut state = self.disk.state.lock();
-        self.disk.alive(&state)?;
-        let end = position.saturating_add(widened(buffer.len()));
+        self.disk.check_alive(&state)?;
+        let end = position.saturating_add(to_u64(buffer.len()));
         self.with(&mut state, |file| {
             if file.unreadable.iter().any(|bad| bad.start < end && position < bad.end) {
                 return Err(missing("read", "a bad sector"));
@@ -415,8 +417,8 @@ impl DiskFile for SimFile {
 
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.disk.state.lock();
-        survived(self.disk.step(&state, "disk: sync")?)?;
-        crate::work::count(|done| done.syncs += 1);
+        check_completed(self.disk.step(&state, "disk: sync")?)?;
+        crate::io_counters::count(|done| done.syncs += 1);
         let synced = state.check_sync();
         self.with(&mut state, |file| match &synced {
             Ok(()) => file.sync(),
@@ -427,8 +429,8 @@ impl DiskFile for SimFile {
 
     fn length(&self) -> Result<u64, StoreError> {
         let mut state = self.disk.state.lock();
-        self.disk.alive(&state)?;
-        self.with(&mut state, |file| widened(file.bytes.len()))
+        self.disk.check_alive(&state)?;
+        self.with(&mut state, |file| to_u64(file.bytes.len()))
     }
 
     fn truncate(&self, length: u64) -> Result<(), StoreError> {
@@ -436,20 +438,20 @@ impl DiskFile for SimFile {
         let step = self.disk.step(&state, "disk: truncate")?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         self.with(&mut state, |file| file.truncate(length))?;
-        survived(step)
+        check_completed(step)
     }
 }
 
 impl FileState {
     /// Creates a file whose entire content is durable.
-    fn holding(bytes: Vec<u8>, unreadable: &[Range<u64>]) -> Self {
+    fn with_durable_bytes(bytes: Vec<u8>, unreadable: &[Range<u64>]) -> Self {
         let unreadable = unreadable.to_vec();
-        let cached_from = widened(bytes.len());
+        let cached_from = to_u64(bytes.len());
         Self { durable: bytes.clone(), bytes, unsynced: Vec::new(), unreadable, cached_from }
     }
 
     fn write(&mut self, position: usize, bytes: Vec<u8>) {
-        place(&mut self.bytes, position, &bytes);
+        write_padded(&mut self.bytes, position, &bytes);
         self.unsynced.push(Change::Write { position, bytes });
     }
 
@@ -464,39 +466,39 @@ impl FileState {
         }
     }
 
-    fn crashed(&self, dice: &mut StdRng) -> Self {
+    fn crashed(&self, rng: &mut StdRng) -> Self {
         let mut bytes = self.durable.clone();
-        let style = dice.random_range(0..4);
-        let kept = dice.random_range(0..=self.unsynced.len());
+        let style = rng.random_range(0..4);
+        let surviving = rng.random_range(0..=self.unsynced.len());
         for (index, change) in self.unsynced.iter().enumerate() {
             match style {
                 0 => {}
                 1 => change.apply(&mut bytes, |_| true),
-                2 if index > kept => {}
-                2 if index == kept => {
-                    let pieces = dice.random_range(0..64);
-                    change.apply(&mut bytes, |piece| piece < pieces);
+                2 if index > surviving => {}
+                2 if index == surviving => {
+                    let sectors = rng.random_range(0..64);
+                    change.apply(&mut bytes, |sector| sector < sectors);
                 }
                 2 => change.apply(&mut bytes, |_| true),
-                _ => change.apply(&mut bytes, |_| dice.random_bool(0.5)),
+                _ => change.apply(&mut bytes, |_| rng.random_bool(0.5)),
             }
         }
-        Self::holding(bytes, &self.unreadable)
+        Self::with_durable_bytes(bytes, &self.unreadable)
     }
 }
 
 impl Change {
-    /// Applies the change to `file`. `keeps` decides for each sector whether it reaches the disk.
-    fn apply(&self, file: &mut Vec<u8>, mut keeps: impl FnMut(usize) -> bool) {
+    /// Applies the change to `file`. `survives` decides for each sector whether it reaches the disk.
+    fn apply(&self, file: &mut Vec<u8>, mut survives: impl FnMut(usize) -> bool) {
         match self {
             Self::Write { position, bytes } => {
-                for (piece, part) in bytes.chunks(PIECE_BYTES).enumerate() {
-                    if keeps(piece) {
-                        place(file, position + piece * PIECE_BYTES, part);
+                for (sector, part) in bytes.chunks(SECTOR_BYTES).enumerate() {
+                    if survives(sector) {
+                        write_padded(file, position + sector * SECTOR_BYTES, part);
                     }
                 }
             }
-            Self::Truncate { length } if keeps(0) => file.resize(*length, 0),
+            Self::Truncate { length } if survives(0) => file.resize(*length, 0),
             Self::Truncate { .. } => {}
         }
     }
@@ -521,7 +523,7 @@ impl NameChange {
 }
 
 /// Writes `bytes` at `position`, and pads the file with zeros if it is shorter than `position`.
-fn place(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
+fn write_padded(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
     }
@@ -533,30 +535,30 @@ fn place(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
 }
 
 /// Fails and decrements `failures` if it is greater than zero.
-fn counted_down(failures: &mut u64) -> Result<(), StoreError> {
+fn consume_failure(failures: &mut u64) -> Result<(), StoreError> {
     if *failures == 0 {
         return Ok(());
     }
     *failures -= 1;
-    Err(StoreError::Stopped { path: simulated(), reason: "the sync failed".to_owned() })
+    Err(StoreError::Stopped { path: simulated_path(), reason: "the sync failed".to_owned() })
 }
 
-fn survived(step: Step) -> Result<(), StoreError> {
-    if step == Step::Done { Ok(()) } else { Err(off()) }
+fn check_completed(step: Step) -> Result<(), StoreError> {
+    if step == Step::Done { Ok(()) } else { Err(power_off_error()) }
 }
 
-fn widened(length: usize) -> u64 {
+fn to_u64(length: usize) -> u64 {
     u64::try_from(length).unwrap_or(u64::MAX)
 }
 
-fn simulated() -> PathBuf {
+fn simulated_path() -> PathBuf {
     PathBuf::from("simulated disk")
 }
 
 fn missing(action: &'static str, name: &str) -> StoreError {
-    StoreError::Io { action, path: simulated().join(name), reason: "not there".to_owned() }
+    StoreError::Io { action, path: simulated_path().join(name), reason: "not there".to_owned() }
 }
 
-fn off() -> StoreError {
-    StoreError::Stopped { path: simulated(), reason: "power is out".to_owned() }
+fn power_off_error() -> StoreError {
+    StoreError::Stopped { path: simulated_path(), reason: "power is out".to_owned() }
 }

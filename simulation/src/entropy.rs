@@ -102,7 +102,7 @@ mod tests {
 
     use super::{Seed, SimEntropy, fnv1a};
 
-    fn draws(entropy: &dyn Entropy) -> Vec<u64> {
+    fn sample(entropy: &dyn Entropy) -> Vec<u64> {
         (0..16).map(|_| entropy.next_u64()).collect()
     }
 
@@ -111,19 +111,19 @@ mod tests {
         let (one, other) = (SimEntropy::new(Seed(7)), SimEntropy::new(Seed(7)));
         other.next_u64();
 
-        assert_eq!(draws(&*one.fork("ids")), draws(&*other.fork("ids")));
-        assert_ne!(draws(&*one.fork("ids")), draws(&*other.fork("jitter")));
+        assert_eq!(sample(&*one.fork("ids")), sample(&*other.fork("ids")));
+        assert_ne!(sample(&*one.fork("ids")), sample(&*other.fork("jitter")));
     }
 
     #[test]
     fn two_forks_of_one_label_differ() {
         let entropy = SimEntropy::new(Seed(7));
 
-        assert_ne!(draws(&*entropy.fork("ids")), draws(&*entropy.fork("ids")));
+        assert_ne!(sample(&*entropy.fork("ids")), sample(&*entropy.fork("ids")));
     }
 
     #[test]
-    fn the_hash_of_labels_is_fnv_1a() {
+    fn labels_are_hashed_with_fnv_1a() {
         assert_eq!(fnv1a(b"foobar"), 0x8594_4171_f739_67e8);
     }
 }

@@ -98,11 +98,11 @@ pub const MACHINES: &[Kind] =
 pub const DISKS: &[Kind] = &[Kind::DiskFull, Kind::SlowDisk, Kind::SyncError];
 
 /// Faults that destroy data. They affect only one machine per run.
-pub const RUIN: &[Kind] = &[Kind::Wipe, Kind::Rot, Kind::BadSector];
+pub const DESTRUCTIVE: &[Kind] = &[Kind::Wipe, Kind::Rot, Kind::BadSector];
 
 /// Faults that affect one disk of a multi-disk machine. Disk loss affects the same machine as
 /// [`RUIN`].
-pub const BAYS: &[Kind] = &[Kind::BayFails, Kind::BayLost, Kind::BayRetires];
+pub const MULTI_DISK: &[Kind] = &[Kind::BayFails, Kind::BayLost, Kind::BayRetires];
 
 /// Faults that affect clocks.
 pub const CLOCKS: &[Kind] = &[Kind::ClockJump, Kind::ClockDrift];
@@ -147,7 +147,7 @@ impl Kind {
     }
 
     /// Returns the minimum and maximum of `amount`.
-    const fn amounts(self) -> (u64, u64) {
+    const fn amount_range(self) -> (u64, u64) {
         match self {
             Self::Slow => (50, 800),
             Self::Lossy => (50, 500),
@@ -165,7 +165,7 @@ impl Kind {
 
     /// Returns the value that is subtracted from a generated amount, so that clock errors can be
     /// negative.
-    const fn centre(self) -> i64 {
+    const fn amount_offset(self) -> i64 {
         match self {
             Self::ClockJump => 10_000,
             Self::ClockDrift => 50_000,
@@ -220,13 +220,13 @@ pub struct PlannedFault {
 
 /// The kinds, frequency and duration of the faults in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mix {
+pub struct FaultMix {
     kinds: Vec<Kind>,
     pause_millis_max: u64,
     lasts_millis_max: u64,
 }
 
-impl Mix {
+impl FaultMix {
     /// Selects a random subset of the `allowed` kinds and a random fault rate (swarm testing).
     #[must_use]
     pub fn swarm(seed: Seed, allowed: &[&[Kind]]) -> Self {
@@ -272,29 +272,29 @@ pub fn pick<T: Copy>(seed: Seed, from: &[T]) -> T {
 /// # Panics
 /// Panics if `nodes` is empty.
 #[must_use]
-pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<PlannedFault> {
+pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &FaultMix) -> Vec<PlannedFault> {
     assert!(!nodes.is_empty(), "a fault schedule needs at least one node");
     let span = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let mut plan = Vec::new();
     let mut at_millis = 0;
     for number in 0_u64.. {
-        let draw = seed.of("fault").with(number);
-        at_millis += draw.of("pause").between(20, mix.pause_millis_max);
+        let fault_seed = seed.of("fault").with(number);
+        at_millis += fault_seed.of("pause").between(20, mix.pause_millis_max);
         if at_millis >= span {
             break;
         }
-        let kind = pick(draw.of("kind"), &mix.kinds);
+        let kind = pick(fault_seed.of("kind"), &mix.kinds);
         // Every fault ends at about the end of the span, so that no fault is still active after
         // healing.
         let lasts_millis =
-            draw.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
-        let place = draw.of("first").between(0, nodes.len() as u64 - 1);
-        let node = if RUIN.contains(&kind) || kind == Kind::BayLost { 0 } else { place };
-        let other = node + draw.of("second").between(1, (nodes.len() as u64 - 1).max(1));
-        let at = |place: u64| nodes[usize::try_from(place).unwrap_or_default() % nodes.len()];
-        let (low, high) = kind.amounts();
-        let amount = i64::try_from(draw.of("amount").between(low, high)).unwrap_or_default();
-        let amount = amount - kind.centre();
+            fault_seed.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
+        let index = fault_seed.of("first").between(0, nodes.len() as u64 - 1);
+        let node = if DESTRUCTIVE.contains(&kind) || kind == Kind::BayLost { 0 } else { index };
+        let other = node + fault_seed.of("second").between(1, (nodes.len() as u64 - 1).max(1));
+        let at = |index: u64| nodes[usize::try_from(index).unwrap_or_default() % nodes.len()];
+        let (low, high) = kind.amount_range();
+        let amount = i64::try_from(fault_seed.of("amount").between(low, high)).unwrap_or_default();
+        let amount = amount - kind.amount_offset();
         let fault = Fault { kind, node: at(node), other: at(other), amount };
         plan.push(PlannedFault { at_millis, lasts_millis, fault });
     }
@@ -302,7 +302,7 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<Plan
 }
 
 /// The target of faults that affect neither the network nor the clocks.
-pub trait Machines: Send + Sync {
+pub trait FaultTarget: Send + Sync {
     /// Starts a node from the data on its machine's disks.
     fn restart(&self, node: NodeId);
 
@@ -315,31 +315,31 @@ pub trait Machines: Send + Sync {
 
 /// Executes a fault schedule and returns when every fault has ended. A link that two faults
 /// partitioned may remain partitioned.
-pub async fn carry_out(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn Machines) {
-    let began = world.time().elapsed();
+pub async fn run_schedule(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn FaultTarget) {
+    let started = world.time().elapsed();
     let mut steps: Vec<(u64, bool, usize)> = Vec::new();
-    for (place, planned) in plan.iter().enumerate() {
-        steps.push((planned.at_millis, true, place));
-        steps.push((planned.at_millis + planned.lasts_millis, false, place));
+    for (index, planned) in plan.iter().enumerate() {
+        steps.push((planned.at_millis, true, index));
+        steps.push((planned.at_millis + planned.lasts_millis, false, index));
     }
     steps.sort_unstable();
     // Counts the faults that keep each machine down. A machine restarts only when the last of them
     // ends.
-    let mut held: BTreeMap<NodeId, u32> = BTreeMap::new();
-    for (millis, begins, place) in steps {
-        let due = began + Duration::from_millis(millis);
+    let mut down_counts: BTreeMap<NodeId, u32> = BTreeMap::new();
+    for (millis, begins, index) in steps {
+        let due = started + Duration::from_millis(millis);
         world.time().sleep(due.saturating_sub(world.time().elapsed())).await;
-        let fault = plan[place].fault;
+        let fault = plan[index].fault;
         if begins {
             world.trace().record(Event::at(fault.node, "fault", 0, fault.kind.name()));
             begin(world, fault, machines);
         } else {
             end(world, fault, machines);
         }
-        for node in down_after(world, fault) {
-            let holds = held.entry(node).or_default();
-            *holds = if begins { *holds + 1 } else { holds.saturating_sub(1) };
-            if !begins && *holds == 0 && !world.is_up(node) {
+        for node in stopped_nodes(world, fault) {
+            let count = down_counts.entry(node).or_default();
+            *count = if begins { *count + 1 } else { count.saturating_sub(1) };
+            if !begins && *count == 0 && !world.is_up(node) {
                 machines.restart(node);
             }
         }
@@ -347,7 +347,7 @@ pub async fn carry_out(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn
 }
 
 /// Returns the nodes that stay down until `fault` ends.
-fn down_after(world: &World, fault: Fault) -> Vec<NodeId> {
+fn stopped_nodes(world: &World, fault: Fault) -> Vec<NodeId> {
     match fault.kind {
         Kind::CrashAll => world.nodes(),
         Kind::Crash | Kind::CrashPoint | Kind::Wipe | Kind::SyncError => vec![fault.node],
@@ -355,7 +355,7 @@ fn down_after(world: &World, fault: Fault) -> Vec<NodeId> {
     }
 }
 
-fn begin(world: &World, fault: Fault, machines: &dyn Machines) {
+fn begin(world: &World, fault: Fault, machines: &dyn FaultTarget) {
     let network = world.network();
     let Fault { kind, node, other, amount } = fault;
     let permille = u16::try_from(amount).unwrap_or(1_000);
@@ -367,9 +367,9 @@ fn begin(world: &World, fault: Fault, machines: &dyn Machines) {
         Kind::OneWay => network.cut(node, other),
         Kind::Isolate => isolate(world, node),
         Kind::Slow => {
-            let least = Duration::from_millis(amount.unsigned_abs());
-            network.set_quality(node, other, network.usual_quality().slow(least));
-            network.set_quality(other, node, network.usual_quality().slow(least));
+            let min_latency = Duration::from_millis(amount.unsigned_abs());
+            network.set_quality(node, other, network.usual_quality().slow(min_latency));
+            network.set_quality(other, node, network.usual_quality().slow(min_latency));
         }
         Kind::Lossy => network.set_quality(node, other, network.usual_quality().lossy(permille)),
         Kind::Reset => network.reset(node, other),
@@ -395,7 +395,7 @@ fn isolate(world: &World, node: NodeId) {
     }
 }
 
-fn end(world: &World, fault: Fault, machines: &dyn Machines) {
+fn end(world: &World, fault: Fault, machines: &dyn FaultTarget) {
     let network = world.network();
     let heal = |one, other| {
         network.heal(one, other);
@@ -424,7 +424,7 @@ fn end(world: &World, fault: Fault, machines: &dyn Machines) {
 
 /// Heals the links between `nodes`, their clocks and their disks, and restarts those that are down.
 /// Other nodes remain partitioned.
-pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn Machines) {
+pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn FaultTarget) {
     let network = world.network();
     for one in nodes {
         for other in nodes {
@@ -445,6 +445,6 @@ pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn Machines) {
 }
 
 /// Partitions `nodes` from all other nodes until [`heal`] is called.
-pub fn cut_off(world: &World, nodes: &[NodeId]) {
+pub fn isolate_nodes(world: &World, nodes: &[NodeId]) {
     nodes.iter().for_each(|node| isolate(world, *node));
 }

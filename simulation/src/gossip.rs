@@ -26,16 +26,16 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const FANOUT: usize = 3;
 
 /// The time without a new heartbeat after which a node is considered down.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Every datagram whose heartbeat is a multiple of this number is delivered again after
-/// `TWICE_AFTER`.
-const TWICE_EVERY: u64 = 7;
-const TWICE_AFTER: Duration = Duration::from_millis(900);
+/// `DUPLICATE_DELAY`.
+const DUPLICATE_EVERY: u64 = 7;
+const DUPLICATE_DELAY: Duration = Duration::from_millis(900);
 
 /// The state that one node publishes about itself.
 #[derive(Clone, Debug)]
-struct Rumour {
+struct NodeState {
     boot: u32,
     heartbeat: u64,
     revision: u64,
@@ -45,8 +45,8 @@ struct Rumour {
 }
 
 struct Entry {
-    rumour: Rumour,
-    heard: Monotonic,
+    state: NodeState,
+    last_heard: Monotonic,
     liveness: Liveness,
 }
 
@@ -65,12 +65,12 @@ impl View {
 }
 
 /// The gossip instances of all nodes in a world. Only the latest boot of each node is included.
-pub struct GossipField {
+pub struct GossipNetwork {
     network: Arc<SimNetwork>,
     members: Mutex<BTreeMap<NodeId, Arc<SimGossip>>>,
 }
 
-impl GossipField {
+impl GossipNetwork {
     /// Creates a gossip network without nodes.
     #[must_use]
     pub fn new(network: Arc<SimNetwork>) -> Arc<Self> {
@@ -110,40 +110,48 @@ impl SimGossip {
     /// Joins the gossip network and spawns a gossip loop, which runs until `tasks` is stopped.
     #[must_use]
     pub fn join(
-        field: &Arc<GossipField>,
+        gossip_network: &Arc<GossipNetwork>,
         member: Member,
         clock: SimClock,
         tasks: &SimTasks,
         entropy: Arc<dyn Entropy>,
     ) -> Arc<Self> {
-        let rumour = Rumour {
+        let state = NodeState {
             boot: member.boot,
             heartbeat: 1,
             revision: 1,
             address: member.address,
             facts: Arc::default(),
         };
-        let own = Entry { rumour, heard: clock.monotonic(), liveness: Liveness::Up };
+        let own = Entry { state, last_heard: clock.monotonic(), liveness: Liveness::Up };
         let view = View {
             entries: BTreeMap::from([(member.node, own)]),
             changes: 0,
             watchers: Vec::new(),
         };
         let gossip = Arc::new(Self { member, clock, view: Mutex::new(view) });
-        let replaced = field.members.lock().insert(member.node, Arc::clone(&gossip));
+        let replaced = gossip_network.members.lock().insert(member.node, Arc::clone(&gossip));
         drop(replaced);
-        let rounds = Arc::clone(&gossip).rounds(Arc::clone(field), entropy);
+        let rounds = Arc::clone(&gossip).rounds(Arc::clone(gossip_network), entropy);
         tasks.spawn("gossip", Box::pin(rounds)).detach();
         gossip
     }
 
-    async fn rounds(self: Arc<Self>, field: Arc<GossipField>, entropy: Arc<dyn Entropy>) {
+    async fn rounds(
+        self: Arc<Self>,
+        gossip_network: Arc<GossipNetwork>,
+        entropy: Arc<dyn Entropy>,
+    ) {
         loop {
-            let rumours = self.beat(&field);
-            for target in self.targets(&field, &*entropy) {
+            let states = self.tick(&gossip_network);
+            for target in self.targets(&gossip_network, &*entropy) {
                 let delivery =
-                    deliver(Arc::clone(&field), self.member.node, target, rumours.clone());
-                field.network.couriers().spawn("gossip", Box::pin(delivery)).detach();
+                    deliver(Arc::clone(&gossip_network), self.member.node, target, states.clone());
+                gossip_network
+                    .network
+                    .delivery_tasks()
+                    .spawn("gossip", Box::pin(delivery))
+                    .detach();
             }
             let jitter = Duration::from_millis(entropy.below(50));
             self.clock.sleep(INTERVAL + jitter).await;
@@ -152,60 +160,63 @@ impl SimGossip {
 
     /// Increments this node's heartbeat, marks silent peers as down, and returns the state of all
     /// known nodes.
-    fn beat(&self, field: &GossipField) -> BTreeMap<NodeId, Rumour> {
+    fn tick(&self, gossip_network: &GossipNetwork) -> BTreeMap<NodeId, NodeState> {
         let now = self.clock.monotonic();
         let mut view = self.view.lock();
-        let mut fallen = 0;
+        let mut newly_down = 0;
         for (node, entry) in &mut view.entries {
             if *node == self.member.node {
-                entry.rumour.heartbeat += 1;
-                entry.heard = now;
-            } else if entry.liveness == Liveness::Up && now.since(entry.heard) > SILENCE_MAX {
+                entry.state.heartbeat += 1;
+                entry.last_heard = now;
+            } else if entry.liveness == Liveness::Up
+                && now.since(entry.last_heard) > FAILURE_TIMEOUT
+            {
                 entry.liveness = Liveness::Down;
-                fallen += 1;
-                self.note(field, *node, "down");
+                newly_down += 1;
+                self.trace_liveness(gossip_network, *node, "down");
             }
         }
-        for _ in 0..fallen {
+        for _ in 0..newly_down {
             view.changed();
         }
-        view.entries.iter().map(|(node, entry)| (*node, entry.rumour.clone())).collect()
+        view.entries.iter().map(|(node, entry)| (*node, entry.state.clone())).collect()
     }
 
-    fn targets(&self, field: &GossipField, entropy: &dyn Entropy) -> Vec<NodeId> {
+    fn targets(&self, gossip_network: &GossipNetwork, entropy: &dyn Entropy) -> Vec<NodeId> {
         let mut others: Vec<NodeId> =
-            field.network.addresses().into_iter().map(|(node, _)| node).collect();
+            gossip_network.network.addresses().into_iter().map(|(node, _)| node).collect();
         others.retain(|node| *node != self.member.node);
         let mut chosen = Vec::new();
         while chosen.len() < FANOUT && !others.is_empty() {
-            let place = usize::try_from(entropy.below(others.len() as u64)).unwrap_or_default();
-            chosen.push(others.swap_remove(place));
+            let index = usize::try_from(entropy.below(others.len() as u64)).unwrap_or_default();
+            chosen.push(others.swap_remove(index));
         }
         chosen
     }
 
-    fn merge(&self, field: &GossipField, rumours: BTreeMap<NodeId, Rumour>) {
+    fn merge(&self, gossip_network: &GossipNetwork, states: BTreeMap<NodeId, NodeState>) {
         let now = self.clock.monotonic();
         let mut view = self.view.lock();
-        for (node, rumour) in rumours {
+        for (node, state) in states {
             if node == self.member.node {
                 continue;
             }
-            match take_in(view.entries.get_mut(&node), &rumour, now) {
-                News::None => continue,
-                News::Revision => {}
-                News::Arrival => {
-                    view.entries.insert(node, Entry { rumour, heard: now, liveness: Liveness::Up });
-                    self.note(field, node, "up");
+            match merge_state(view.entries.get_mut(&node), &state, now) {
+                MergeOutcome::None => continue,
+                MergeOutcome::Revision => {}
+                MergeOutcome::Arrival => {
+                    view.entries
+                        .insert(node, Entry { state, last_heard: now, liveness: Liveness::Up });
+                    self.trace_liveness(gossip_network, node, "up");
                 }
-                News::Return => self.note(field, node, "up"),
+                MergeOutcome::Recovery => self.trace_liveness(gossip_network, node, "up"),
             }
             view.changed();
         }
     }
 
-    fn note(&self, field: &GossipField, about: NodeId, outcome: &'static str) {
-        field.network.trace().record(Event {
+    fn trace_liveness(&self, gossip_network: &GossipNetwork, about: NodeId, outcome: &'static str) {
+        gossip_network.network.trace().record(Event {
             from: about,
             to: self.member.node,
             kind: "liveness",
@@ -216,58 +227,58 @@ impl SimGossip {
     }
 }
 
-enum News {
+enum MergeOutcome {
     None,
     /// A node that was considered up has published new facts.
     Revision,
     /// The node, or this boot of the node, was previously unknown.
     Arrival,
     /// A node that was considered down is up again.
-    Return,
+    Recovery,
 }
 
-fn take_in(known: Option<&mut Entry>, rumour: &Rumour, now: Monotonic) -> News {
-    let Some(known) = known.filter(|known| known.rumour.boot >= rumour.boot) else {
-        return News::Arrival;
+fn merge_state(known: Option<&mut Entry>, state: &NodeState, now: Monotonic) -> MergeOutcome {
+    let Some(known) = known.filter(|known| known.state.boot >= state.boot) else {
+        return MergeOutcome::Arrival;
     };
-    if known.rumour.boot > rumour.boot || known.rumour.heartbeat >= rumour.heartbeat {
-        return News::None;
+    if known.state.boot > state.boot || known.state.heartbeat >= state.heartbeat {
+        return MergeOutcome::None;
     }
-    let revised = rumour.revision > known.rumour.revision;
-    known.rumour = rumour.clone();
-    known.heard = now;
+    let revised = state.revision > known.state.revision;
+    known.state = state.clone();
+    known.last_heard = now;
     if known.liveness == Liveness::Down {
         known.liveness = Liveness::Up;
-        News::Return
+        MergeOutcome::Recovery
     } else if revised {
-        News::Revision
+        MergeOutcome::Revision
     } else {
-        News::None
+        MergeOutcome::None
     }
 }
 
 async fn deliver(
-    field: Arc<GossipField>,
+    gossip_network: Arc<GossipNetwork>,
     from: NodeId,
     to: NodeId,
-    rumours: BTreeMap<NodeId, Rumour>,
+    states: BTreeMap<NodeId, NodeState>,
 ) {
-    let number = rumours.get(&from).map_or(0, |own| own.heartbeat);
-    let bytes = 128 * rumours.len();
-    if !field.network.datagram(from, to, bytes).await {
+    let number = states.get(&from).map_or(0, |own| own.heartbeat);
+    let bytes = 128 * states.len();
+    if !gossip_network.network.datagram(from, to, bytes).await {
         return;
     }
-    if let Some(member) = field.member(to) {
+    if let Some(member) = gossip_network.member(to) {
         let kind = "gossip";
         let event = Event { from, to, kind, number, digest: Digest::NONE, outcome: "arrived" };
-        field.network.trace().record(event);
+        gossip_network.network.trace().record(event);
         // A datagram may be duplicated, and the duplicate arrives long after newer datagrams.
-        let twice = number.is_multiple_of(TWICE_EVERY).then(|| rumours.clone());
-        member.merge(&field, rumours);
-        if let Some(rumours) = twice {
-            field.network.time().sleep(TWICE_AFTER).await;
-            if let Some(member) = field.member(to) {
-                member.merge(&field, rumours);
+        let duplicate = number.is_multiple_of(DUPLICATE_EVERY).then(|| states.clone());
+        member.merge(&gossip_network, states);
+        if let Some(states) = duplicate {
+            gossip_network.network.time().sleep(DUPLICATE_DELAY).await;
+            if let Some(member) = gossip_network.member(to) {
+                member.merge(&gossip_network, states);
             }
         }
     }
@@ -277,11 +288,11 @@ impl Gossip for SimGossip {
     fn publish(&self, fact: &str, value: String) {
         let mut view = self.view.lock();
         if let Some(own) = view.entries.get_mut(&self.member.node) {
-            Arc::make_mut(&mut own.rumour.facts).insert(fact.to_owned(), value);
-            own.rumour.revision += 1;
+            Arc::make_mut(&mut own.state.facts).insert(fact.to_owned(), value);
+            own.state.revision += 1;
             // Peers compare states by heartbeat, so the heartbeat must increase with every
             // revision.
-            own.rumour.heartbeat += 1;
+            own.state.heartbeat += 1;
         }
         view.changed();
     }
@@ -290,10 +301,10 @@ impl Gossip for SimGossip {
         let view = self.view.lock();
         let state = |(node, entry): (&NodeId, &Entry)| PeerState {
             node: *node,
-            boot: entry.rumour.boot,
-            peer_address: entry.rumour.address,
+            boot: entry.state.boot,
+            peer_address: entry.state.address,
             liveness: entry.liveness,
-            facts: BTreeMap::clone(&entry.rumour.facts),
+            facts: BTreeMap::clone(&entry.state.facts),
         };
         view.entries.iter().map(state).collect()
     }

@@ -11,7 +11,6 @@
 //! 4. A simulated component only rejects or loses what its production counterpart may reject or
 //!    lose. It returns only the errors that `quorate::net::PeerError` documents.
 
-pub mod bays;
 pub mod body;
 pub mod chunks;
 pub mod clock;
@@ -21,7 +20,9 @@ pub mod disk;
 pub mod entropy;
 pub mod faults;
 pub mod gossip;
+pub mod io_counters;
 pub mod meta;
+pub mod mounts;
 pub mod mutations;
 pub mod network;
 pub mod power;
@@ -30,7 +31,6 @@ pub mod scenario;
 pub mod shrink;
 pub mod tasks;
 pub mod trace;
-pub mod work;
 pub mod world;
 
 /// The allocator that production nodes use. It is faster than the system allocator.

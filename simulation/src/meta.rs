@@ -18,8 +18,8 @@ use quorate::store::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::io_counters;
 use crate::power::{Power, Step};
-use crate::work;
 
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
@@ -63,8 +63,8 @@ impl MemMeta {
     pub fn crash(&self, seed: u64, power: Power) -> Self {
         let mut state = std::mem::take(&mut *self.state.write());
         self.state.write().dead = true;
-        let kept = StdRng::seed_from_u64(seed).random_range(0..=state.unsynced.len());
-        for write in state.unsynced.drain(kept..).rev() {
+        let surviving = StdRng::seed_from_u64(seed).random_range(0..=state.unsynced.len());
+        for write in state.unsynced.drain(surviving..).rev() {
             for (family, key, before) in write.into_iter().rev() {
                 match before {
                     Some(value) => state.rows.insert((family, key), value),
@@ -99,7 +99,7 @@ impl MemMeta {
     /// Silently flips one bit in a row of `family`, so that only a checksum can detect it. Returns
     /// `false` if there is no non-empty row.
     #[must_use]
-    pub fn flip_bit(&self, family: Family, draw: u64) -> bool {
+    pub fn flip_bit(&self, family: Family, random: u64) -> bool {
         let mut state = self.state.write();
         let keys: Vec<Bytes> = state
             .rows
@@ -107,7 +107,8 @@ impl MemMeta {
             .filter(|((of, _), value)| *of == family && !value.is_empty())
             .map(|((_, key), _)| key.clone())
             .collect();
-        let Some(key) = usize::try_from(draw).ok().and_then(|at| keys.get(at % keys.len().max(1)))
+        let Some(key) =
+            usize::try_from(random).ok().and_then(|at| keys.get(at % keys.len().max(1)))
         else {
             return false;
         };
@@ -115,8 +116,8 @@ impl MemMeta {
             return false;
         };
         let mut bytes = value.to_vec();
-        let place = usize::try_from(draw >> 20).unwrap_or_default() % bytes.len();
-        bytes[place] ^= 1 << (draw % 8);
+        let position = usize::try_from(random >> 20).unwrap_or_default() % bytes.len();
+        bytes[position] ^= 1 << (random % 8);
         *value = bytes.into();
         true
     }
@@ -131,8 +132,8 @@ impl MemMeta {
 impl MetaStore for MemMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let state = self.state.read_recursive();
-        alive(&state, &self.power)?;
-        work::count(|done| done.rows_read += 1);
+        check_alive(&state, &self.power)?;
+        io_counters::count(|done| done.rows_read += 1);
         Ok(state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned())
     }
 
@@ -143,8 +144,8 @@ impl MetaStore for MemMeta {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
         let state = self.state.read_recursive();
-        alive(&state, &self.power)?;
-        show(&state.rows, family, range, visit);
+        check_alive(&state, &self.power)?;
+        scan_range(&state.rows, family, range, visit);
         Ok(())
     }
 
@@ -154,16 +155,16 @@ impl MetaStore for MemMeta {
         visit: &mut FamilyVisitor<'_>,
     ) -> Result<(), StoreError> {
         let state = self.state.read_recursive();
-        alive(&state, &self.power)?;
+        check_alive(&state, &self.power)?;
         for (family, range) in ranges {
-            show(&state.rows, *family, range, &mut |key, value| visit(*family, key, value));
+            scan_range(&state.rows, *family, range, &mut |key, value| visit(*family, key, value));
         }
         Ok(())
     }
 
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
         let mut state = self.state.write();
-        alive(&state, &self.power)?;
+        check_alive(&state, &self.power)?;
         if let Some(error) = &state.failing {
             return Err(error.clone());
         }
@@ -172,16 +173,16 @@ impl MetaStore for MemMeta {
             Durability::Derived => "rows: derived write",
         });
         if step == Step::Off {
-            return Err(off());
+            return Err(power_off_error());
         }
         let operations = batches.iter().flat_map(Batch::operations);
         let undo = operations.map(|operation| apply(&mut state.rows, operation)).collect();
         state.unsynced.push(undo);
         if step == Step::Interrupted {
-            return Err(off());
+            return Err(power_off_error());
         }
         if durability == Durability::Synced {
-            work::count(|done| done.syncs += 1);
+            io_counters::count(|done| done.syncs += 1);
             state.unsynced.clear();
         }
         Ok(())
@@ -189,14 +190,14 @@ impl MetaStore for MemMeta {
 
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.state.write();
-        alive(&state, &self.power)?;
+        check_alive(&state, &self.power)?;
         if let Some(error) = &state.failing {
             return Err(error.clone());
         }
         if self.power.step("rows: sync") != Step::Done {
-            return Err(off());
+            return Err(power_off_error());
         }
-        work::count(|done| done.syncs += 1);
+        io_counters::count(|done| done.syncs += 1);
         state.unsynced.clear();
         Ok(())
     }
@@ -210,7 +211,7 @@ impl MetaStore for MemMeta {
     }
 }
 
-fn show(
+fn scan_range(
     rows: &Rows,
     family: Family,
     range: &KeyRange,
@@ -224,7 +225,7 @@ fn show(
         if *of != family || ended {
             return;
         }
-        work::count(|done| done.rows_read += 1);
+        io_counters::count(|done| done.rows_read += 1);
         from = match visit(key, value) {
             Visit::Stop => return,
             Visit::Seek(target) if target.as_slice() > key.as_ref() => {
@@ -236,7 +237,7 @@ fn show(
 }
 
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
-    work::count(|done| done.rows_written += 1);
+    io_counters::count(|done| done.rows_written += 1);
     match operation {
         Operation::Put { family, key, value } => {
             (*family, key.clone(), rows.insert((*family, key.clone()), value.clone()))
@@ -252,10 +253,10 @@ fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes
     }
 }
 
-fn alive(state: &State, power: &Power) -> Result<(), StoreError> {
-    if state.dead || power.is_off() { Err(off()) } else { Ok(()) }
+fn check_alive(state: &State, power: &Power) -> Result<(), StoreError> {
+    if state.dead || power.is_off() { Err(power_off_error()) } else { Ok(()) }
 }
 
-fn off() -> StoreError {
+fn power_off_error() -> StoreError {
     StoreError::Stopped { path: PathBuf::from("simulated rows"), reason: "power is out".to_owned() }
 }

@@ -14,16 +14,16 @@ use crate::trace::TextLog;
 
 /// The check that detects a planted bug.
 #[derive(Clone, Copy, Debug)]
-pub enum Finder {
+pub enum Detector {
     /// At least one seed in a range fails.
-    Seeds(Search),
+    Seeds(SeedRange),
     /// A test fails.
     Test(TestName),
 }
 
 /// A range of seeds in which a bug must be detected.
 #[derive(Clone, Copy, Debug)]
-pub struct Search {
+pub struct SeedRange {
     /// The scenario's name.
     pub scenario: &'static str,
     /// The first seed.
@@ -60,7 +60,7 @@ pub struct Entry {
     /// The planted bug.
     pub mutation: Mutation,
     /// The check that detects the bug.
-    pub finder: Finder,
+    pub finder: Detector,
     /// The approximate time to detection on one core, in seconds. The fastest entries run first.
     pub seconds: u32,
     /// A summary of the reported failure.
@@ -70,21 +70,21 @@ pub struct Entry {
 const fn seeds(
     mutation: Mutation,
     (scenario, first, last, seconds): (&'static str, u64, u64, u64),
-    took: u32,
-    says: &'static str,
+    cost_seconds: u32,
+    symptom: &'static str,
 ) -> Entry {
-    let finder = Finder::Seeds(Search { scenario, first, last, seconds });
-    Entry { mutation, finder, seconds: took, says }
+    let detector = Detector::Seeds(SeedRange { scenario, first, last, seconds });
+    Entry { mutation, finder: detector, seconds: cost_seconds, says: symptom }
 }
 
 const fn test(
     mutation: Mutation,
     (target, name): (&'static str, &'static str),
-    took: u32,
-    says: &'static str,
+    cost_seconds: u32,
+    symptom: &'static str,
 ) -> Entry {
-    let finder = Finder::Test(TestName { target, name });
-    Entry { mutation, finder, seconds: took, says }
+    let detector = Detector::Test(TestName { target, name });
+    Entry { mutation, finder: detector, seconds: cost_seconds, says: symptom }
 }
 
 /// All planted bugs, each with the check that detects it.
@@ -97,22 +97,19 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::SkipSegmentSync,
-        ("store_crash", "what_was_acknowledged_survives_a_power_cut_at_every_step"),
+        ("store_crash", "acknowledged_extents_survive_a_power_failure_at_every_step"),
         3,
         "a chunk of an acknowledged extent cannot be read",
     ),
     test(
         Mutation::SkipReplay,
-        ("store_crash", "what_was_acknowledged_survives_a_power_cut_at_every_step"),
+        ("store_crash", "acknowledged_extents_survive_a_power_failure_at_every_step"),
         4,
         "an acknowledged extent is lost",
     ),
     test(
         Mutation::UnlinkUnsettled,
-        (
-            "store_compaction",
-            "a_segment_goes_only_once_the_rows_that_replace_its_extents_are_durable",
-        ),
+        ("store_compaction", "segment_is_removed_only_after_replacement_rows_are_durable"),
         3,
         "a read refers to a deleted segment",
     ),
@@ -130,7 +127,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::AbsentForUnknown,
-        ("catalog", "too_few_owners_cannot_say_that_there_is_nothing"),
+        ("catalog", "minority_of_replicas_cannot_report_a_key_as_absent"),
         1,
         "a key is reported as absent after only one of three replicas responded",
     ),
@@ -142,7 +139,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::FallbackInQuorum,
-        ("catalog", "nobody_stands_in_for_the_owners_of_a_strict_bucket"),
+        ("catalog", "strict_bucket_uses_no_fallback_nodes"),
         2,
         "a strict write succeeds with one of three replicas",
     ),
@@ -166,7 +163,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::HintStruckEarly,
-        ("repair", "a_hint_stays_until_its_owner_has_said_that_it_has_the_row"),
+        ("repair", "hint_is_retained_until_its_replica_acknowledges_the_row"),
         2,
         "hints are deleted although their target replica is unreachable",
     ),
@@ -181,7 +178,7 @@ pub const TABLE: &[Entry] = &[
     seeds(Mutation::IgnoreFloors, ("graves", 1, 60, 20), 2, "I4: a deleted value reappears"),
     test(
         Mutation::PurgeUnseen,
-        ("repair", "an_old_disk_that_is_put_back_in_the_middle_of_a_round_brings_nothing_back"),
+        ("repair", "old_disk_restored_during_a_repair_round_resurrects_nothing"),
         4,
         "a deleted value reappears",
     ),
@@ -193,7 +190,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::IgnoreFence,
-        ("repair", "a_client_s_write_from_before_a_proof_is_refused_and_an_owner_s_is_taken"),
+        ("repair", "fence_rejects_old_client_writes_but_accepts_repair_writes"),
         1,
         "a write older than the fence is accepted",
     ),
@@ -212,16 +209,13 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::StampBelowSeen,
-        ("catalog", "nodes_that_stamped_nothing_since_they_began_stamp_above_what_they_replace"),
+        ("catalog", "restarted_nodes_assign_timestamps_above_the_replaced_version"),
         2,
         "a later write gets a lower timestamp than an earlier write",
     ),
     test(
         Mutation::NotMintedAgain,
-        (
-            "catalog",
-            "a_write_through_a_slow_clock_stands_above_those_that_were_acknowledged_before",
-        ),
+        ("catalog", "write_through_a_slow_clock_supersedes_earlier_writes"),
         2,
         "an acknowledged write is hidden by an earlier write",
     ),
@@ -245,7 +239,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::DamageIsAbsence,
-        ("repair", "rotten_inline_bytes_are_found_and_mended_before_the_other_copies_are_needed"),
+        ("repair", "corrupt_inline_data_is_repaired_in_the_background"),
         3,
         "corrupt data is not repaired",
     ),
@@ -263,13 +257,13 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::OrphansEarly,
-        ("catalog", "the_bytes_of_a_body_that_comes_slowly_are_no_orphans"),
+        ("catalog", "extents_of_a_slow_upload_are_not_collected_as_orphans"),
         4,
         "the data of an in-flight write is deleted",
     ),
     test(
         Mutation::CompleteAgain,
-        ("catalog", "a_completion_that_is_ended_late_does_not_undo_what_was_written_since"),
+        ("catalog", "late_completion_does_not_overwrite_a_newer_write"),
         4,
         "an older object supersedes a newer object",
     ),
@@ -293,7 +287,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::MinorityRead,
-        ("strong", "races::what_a_read_found_on_one_owner_is_found_when_that_owner_is_away"),
+        ("strong", "races::value_read_from_one_replica_survives_its_isolation"),
         1,
         "a value that was read disappears when one replica is down",
     ),
@@ -311,73 +305,73 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::WipedVotes,
-        ("strong", "races::a_node_that_was_emptied_does_not_vote_as_its_old_self"),
+        ("strong", "races::wiped_node_does_not_vote_before_it_is_rebuilt"),
         1,
         "a node that lost its votes counts toward a majority",
     ),
     test(
         Mutation::MismatchFromMinority,
-        ("strong", "races::a_condition_is_not_missed_for_a_write_that_one_owner_has_alone"),
+        ("strong", "races::precondition_does_not_fail_on_an_uncommitted_write"),
         1,
         "a precondition fails because of a value that later disappears",
     ),
     test(
         Mutation::PlainOnStrong,
-        ("strong", "rules::a_plain_write_is_refused_where_a_round_decided_what_stands"),
+        ("strong", "rules::quorum_write_is_rejected_on_a_row_written_by_paxos"),
         1,
         "a replica that missed the bucket change accepts a non-Paxos write",
     ),
     test(
         Mutation::HeadBeforeBytes,
-        ("strong", "rules::no_head_is_written_before_its_bytes_are_at_a_majority"),
+        ("strong", "rules::record_is_written_only_after_its_data_reaches_a_majority"),
         1,
         "a gateway crashes and no other replica has the data",
     ),
     test(
         Mutation::NeverSettled,
-        ("strong", "rules::a_round_settles_what_a_promise_kept_out"),
+        ("strong", "rules::paxos_round_repairs_a_row_blocked_by_a_promise"),
         1,
         "replicas never converge",
     ),
     test(
         Mutation::FollowAnyClock,
-        ("strong", "rules::a_clock_that_is_ahead_drags_no_other_along"),
+        ("strong", "rules::fast_clock_does_not_advance_other_clocks"),
         1,
         "a node with a correct clock adopts the timestamps of a skewed clock",
     ),
     test(
         Mutation::SwapUnstored,
-        ("versions", "racing_puts_all_stay_as_versions"),
+        ("versions", "concurrent_puts_each_create_a_version"),
         1,
         "an acknowledged version is lost",
     ),
     test(
         Mutation::ActOnVotes,
-        ("strong", "changes::no_member_acts_on_a_change_that_is_not_decided"),
+        ("strong", "changes::no_member_applies_an_undecided_change"),
         1,
         "a member applies a change that was never confirmed to its proposer",
     ),
     test(
         Mutation::LockUnasked,
-        ("versions", "no_interleaving_deletes_a_version_that_is_held"),
+        ("versions", "racing_deletion_never_removes_a_version_under_legal_hold"),
         1,
         "a locked version is deleted",
     ),
     test(
         Mutation::BelieveOwnClock,
-        ("lifecycle", "a_node_that_just_started_with_a_clock_ahead_judges_no_retention_to_be_over"),
+        ("lifecycle", "fast_clock_at_startup_does_not_end_retention_early"),
         1,
         "a version is deleted before its retention period ends",
     ),
     test(
         Mutation::DateByStamps,
-        ("lifecycle", "a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead"),
+        ("lifecycle", "version_keeps_parts_uploaded_through_a_previously_skewed_node"),
         1,
         "the data of a live version is garbage collected",
     ),
     test(
         Mutation::LostDiskUnflagged,
-        ("disks", "what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks"),
+        ("disks", "extents_of_a_lost_disk_count_as_missing_until_restored"),
         1,
         "lost data is not counted as missing",
     ),
@@ -389,7 +383,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::GarbageCounts,
-        ("health", "fragments_that_no_object_refers_to_raise_no_alarm_and_delay_no_plan"),
+        ("health", "unreferenced_fragments_raise_no_alarm_and_do_not_delay_a_rebalance"),
         2,
         "I11: BYTES_MISSING is reported although every object is complete",
     ),
@@ -400,16 +394,16 @@ pub const TABLE: &[Entry] = &[
 #[must_use]
 pub fn list() -> String {
     let mut text = String::new();
-    for Entry { mutation, finder, says, .. } in TABLE {
-        let by = match finder {
-            Finder::Seeds(Search { scenario, first, last, seconds }) => {
+    for Entry { mutation, finder: detector, says: symptom, .. } in TABLE {
+        let by = match detector {
+            Detector::Seeds(SeedRange { scenario, first, last, seconds }) => {
                 format!("scenario {scenario}, seeds {first} to {last}, {seconds} s")
             }
-            Finder::Test(TestName { target, name }) => format!("test {target}: {name}"),
+            Detector::Test(TestName { target, name }) => format!("test {target}: {name}"),
         };
         let (name, about) = (mutation.name(), mutation.about());
         let _infallible =
-            writeln!(text, "{name}: {about}\n    found by {by}\n    reported as {says}");
+            writeln!(text, "{name}: {about}\n    found by {by}\n    reported as {symptom}");
     }
     text
 }
@@ -449,9 +443,9 @@ pub fn run_plan(
     options: RunOptions,
 ) -> anyhow::Result<Report> {
     plant(mutation)?;
-    let ran = std::panic::catch_unwind(AssertUnwindSafe(|| (scenario.run)(seed, plan, options)));
+    let result = std::panic::catch_unwind(AssertUnwindSafe(|| (scenario.run)(seed, plan, options)));
     plant(None).or_else(|error| if mutation.is_none() { Ok(()) } else { Err(error) })?;
-    match ran {
+    match result {
         Ok(report) => report,
         Err(_) => anyhow::bail!("seed {} of {} panicked", seed.0, scenario.name),
     }
@@ -476,26 +470,26 @@ fn plant(mutation: Option<Mutation>) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Returns an error if the binary was built without planted bugs or the scenario does not exist.
-pub fn judge(mutation: Mutation, trial: Trial) -> anyhow::Result<Verdict> {
+pub fn evaluate(mutation: Mutation, trial: Trial) -> anyhow::Result<Verdict> {
     plant(Some(mutation))?;
     let scenario = scenario_of(trial.scenario)?;
     let span = Duration::from_secs(trial.seconds);
     let options = RunOptions { span, text: TextLog::Off };
-    let run = |mutation| noticed(run_with(mutation, scenario, Seed(trial.seed), options));
+    let run = |mutation| first_failure(run_with(mutation, scenario, Seed(trial.seed), options));
     Ok(match (run(Some(mutation)), run(None)) {
         (None, _) => Verdict::Survived,
         (Some(_), Some(other)) => Verdict::Unclean(other),
-        (Some(what), None) => Verdict::Caught(what),
+        (Some(failure), None) => Verdict::Caught(failure),
     })
 }
 
 /// Returns the first line of the run's first violation or error.
-fn noticed(ran: anyhow::Result<Report>) -> Option<String> {
-    let what = match ran {
+fn first_failure(result: anyhow::Result<Report>) -> Option<String> {
+    let failure = match result {
         Ok(report) => report.violations.into_iter().next()?,
         Err(error) => error.to_string(),
     };
-    Some(what.lines().next().unwrap_or_default().to_owned())
+    Some(failure.lines().next().unwrap_or_default().to_owned())
 }
 
 /// Looks up a planted bug by name.

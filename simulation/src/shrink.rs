@@ -11,11 +11,11 @@ use crate::scenario::Plan;
 /// schedule, then smaller and smaller ranges. Clients, keys and power failures are reduced
 /// afterwards.
 pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> Plan {
-    let mut trials = Trials { left: budget, fails };
+    let mut trials = Shrinker { remaining: budget, fails };
     let mut best = plan.clone();
-    trials.fewer_faults(&mut best);
+    trials.remove_faults(&mut best);
     for smaller in [
-        |plan: &Plan| Plan { mains: crate::cluster::Mains::Steady, ..plan.clone() },
+        |plan: &Plan| Plan { mains: crate::cluster::PowerMode::Steady, ..plan.clone() },
         |plan: &Plan| Plan { clients: 1, ..plan.clone() },
         |plan: &Plan| Plan { keys: (plan.keys / 4).max(1), ..plan.clone() },
         |plan: &Plan| Plan { keys: (plan.keys / 2).max(1), ..plan.clone() },
@@ -26,33 +26,33 @@ pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> P
             best = candidate;
         }
     }
-    trials.fewer_faults(&mut best);
+    trials.remove_faults(&mut best);
     best
 }
 
-struct Trials<F> {
-    left: usize,
+struct Shrinker<F> {
+    remaining: usize,
     fails: F,
 }
 
-impl<F: FnMut(&Plan) -> bool> Trials<F> {
+impl<F: FnMut(&Plan) -> bool> Shrinker<F> {
     fn fails(&mut self, plan: &Plan) -> bool {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return false;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         (self.fails)(plan)
     }
 
-    fn fewer_faults(&mut self, best: &mut Plan) {
+    fn remove_faults(&mut self, best: &mut Plan) {
         let mut pieces = 2;
-        while !best.faults.is_empty() && self.left > 0 {
+        while !best.faults.is_empty() && self.remaining > 0 {
             let count = best.faults.len();
             pieces = pieces.min(count);
             let size = count.div_ceil(pieces);
             let without = (0..pieces).map(|piece| piece * size..((piece + 1) * size).min(count));
             let found = without
-                .map(|range| Plan { faults: left_out(&best.faults, range), ..best.clone() })
+                .map(|range| Plan { faults: without_range(&best.faults, range), ..best.clone() })
                 .find(|candidate| self.fails(candidate));
             match found {
                 Some(smaller) => {
@@ -66,9 +66,9 @@ impl<F: FnMut(&Plan) -> bool> Trials<F> {
     }
 }
 
-fn left_out(faults: &[PlannedFault], range: Range<usize>) -> Vec<PlannedFault> {
-    let kept = faults.iter().enumerate().filter(|(place, _)| !range.contains(place));
-    kept.map(|(_, fault)| *fault).collect()
+fn without_range(faults: &[PlannedFault], range: Range<usize>) -> Vec<PlannedFault> {
+    let remaining = faults.iter().enumerate().filter(|(index, _)| !range.contains(index));
+    remaining.map(|(_, fault)| *fault).collect()
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
     use crate::scenario::Plan;
 
     #[test]
-    fn two_faults_that_are_needed_together_are_all_that_is_left() {
+    fn shrinks_to_the_two_faults_that_cause_the_failure() {
         let plan = Plan::sized(Seed(1), 3).with_swarm(Seed(1), Duration::from_secs(60), &[NETWORK]);
         assert!(plan.faults.len() > 20, "{}", plan.faults.len());
         let needed = [plan.faults[3], plan.faults[17]];
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_that_never_fails_alone_stays_as_it_is() {
+    fn plan_is_unchanged_if_no_smaller_plan_fails() {
         let plan = Plan::sized(Seed(2), 3).with_swarm(Seed(2), Duration::from_secs(20), &[NETWORK]);
 
         assert_eq!(shrink(&plan, 50, |_| false), plan);

@@ -31,9 +31,9 @@ std::thread_local! {
 }
 
 /// A guard that restores the previously running node when it is dropped.
-struct Outer(Option<NodeId>);
+struct RunningNodeGuard(Option<NodeId>);
 
-impl Drop for Outer {
+impl Drop for RunningNodeGuard {
     fn drop(&mut self) {
         RUNNING.set(self.0);
     }
@@ -46,7 +46,7 @@ pub fn running_node() -> Option<NodeId> {
 }
 
 #[derive(Default)]
-struct Register {
+struct TaskTable {
     /// Whether new tasks are rejected because the node crashed or the simulation ended.
     stopped: bool,
     started: u64,
@@ -65,7 +65,7 @@ pub struct SimTasks {
     blocking_max: Duration,
     /// The extra latency of each blocking operation, in milliseconds.
     slow_millis: Arc<AtomicU64>,
-    register: Arc<Mutex<Register>>,
+    table: Arc<Mutex<TaskTable>>,
 }
 
 impl SimTasks {
@@ -73,13 +73,7 @@ impl SimTasks {
     /// `blocking_max`, or runs inline if `blocking_max` is zero.
     #[must_use]
     pub fn new(seed: Seed, blocking_max: Duration) -> Self {
-        Self {
-            seed,
-            node: None,
-            blocking_max,
-            slow_millis: Arc::default(),
-            register: Arc::default(),
-        }
+        Self { seed, node: None, blocking_max, slow_millis: Arc::default(), table: Arc::default() }
     }
 
     /// Attributes the tasks of this scheduler to `node`.
@@ -92,22 +86,22 @@ impl SimTasks {
     /// Suspends all tasks until [`SimTasks::resume`], as with SIGSTOP. Time keeps advancing, so
     /// timers fire late.
     pub fn pause(&self) {
-        self.register.lock().paused.get_or_insert_default();
+        self.table.lock().paused.get_or_insert_default();
     }
 
     /// Resumes the suspended tasks.
     pub fn resume(&self) {
-        let waiting = self.register.lock().paused.take();
+        let waiting = self.table.lock().paused.take();
         waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
     /// Polls a task on behalf of the node, unless the node is paused.
     fn step(&self, task: &mut BoxFuture<'static, ()>, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(waiting) = &mut self.register.lock().paused {
+        if let Some(waiting) = &mut self.table.lock().paused {
             waiting.push(context.waker().clone());
             return Poll::Pending;
         }
-        let _outer = Outer(RUNNING.replace(self.node));
+        let _guard = RunningNodeGuard(RUNNING.replace(self.node));
         task.poll_unpin(context)
     }
 
@@ -121,9 +115,9 @@ impl SimTasks {
     /// keeps running until its next await.
     pub fn stop_all(&self) {
         let running = {
-            let mut register = self.register.lock();
-            register.stopped = true;
-            std::mem::take(&mut register.running)
+            let mut table = self.table.lock();
+            table.stopped = true;
+            std::mem::take(&mut table.running)
         };
         for task in running.into_values() {
             task.abort();
@@ -133,26 +127,26 @@ impl SimTasks {
     /// Returns whether [`SimTasks::stop_all`] was called.
     #[must_use]
     pub fn stopped(&self) -> bool {
-        self.register.lock().stopped
+        self.table.lock().stopped
     }
 
     /// Returns the task panics, formatted as `name: message`. A simulated node must never panic.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
-        self.register.lock().panics.clone()
+        self.table.lock().panics.clone()
     }
 
     fn start(&self, name: &'static str, task: BoxFuture<'static, ()>) -> Option<u64> {
         let number = {
-            let mut register = self.register.lock();
-            if register.stopped {
+            let mut table = self.table.lock();
+            if table.stopped {
                 return None;
             }
-            register.started += 1;
-            register.started
+            table.started += 1;
+            table.started
         };
         let yields = self.seed.with(number).between(0, YIELDS_MAX);
-        let shared = Arc::clone(&self.register);
+        let shared = Arc::clone(&self.table);
         let (tasks, mut task) = (self.clone(), task);
         let handle = tokio::spawn(async move {
             for _ in 0..yields {
@@ -160,14 +154,14 @@ impl SimTasks {
             }
             let stepping = poll_fn(move |context| tasks.step(&mut task, context));
             let ended = AssertUnwindSafe(stepping).catch_unwind().await;
-            let mut register = shared.lock();
-            register.running.remove(&number);
+            let mut table = shared.lock();
+            table.running.remove(&number);
             if let Err(panic) = ended {
-                register.panics.push(format!("{name}: {}", message(&*panic)));
+                table.panics.push(format!("{name}: {}", message(&*panic)));
             }
         })
         .abort_handle();
-        self.register.lock().running.insert(number, handle);
+        self.table.lock().running.insert(number, handle);
         Some(number)
     }
 }
@@ -185,9 +179,9 @@ fn message(panic: &(dyn std::any::Any + Send)) -> String {
 impl Tasks for SimTasks {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         let started = self.start(name, task);
-        let register = Arc::clone(&self.register);
+        let table = Arc::clone(&self.table);
         TaskHandle::new(move || {
-            let task = started.and_then(|number| register.lock().running.remove(&number));
+            let task = started.and_then(|number| table.lock().running.remove(&number));
             if let Some(task) = task {
                 task.abort();
             }
@@ -202,7 +196,7 @@ impl Tasks for SimTasks {
             }
             return;
         }
-        let started = self.register.lock().started;
+        let started = self.table.lock().started;
         let longest = u64::try_from(self.blocking_max.as_millis()).unwrap_or(u64::MAX);
         let pause =
             Duration::from_millis(self.seed.of("blocking").with(started).between(0, longest));
@@ -229,7 +223,7 @@ mod tests {
     use crate::entropy::Seed;
 
     #[tokio::test(start_paused = true)]
-    async fn a_stopped_node_takes_no_further_step() {
+    async fn tasks_of_a_stopped_node_do_not_run() {
         let time = WorldTime::begin();
         let tasks = SimTasks::new(Seed(1), Duration::ZERO);
         let steps = Arc::new(AtomicU32::new(0));
@@ -253,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_panic_is_kept_with_the_name_of_its_task() {
+    async fn panic_is_recorded_with_the_task_name() {
         let time = WorldTime::begin();
         let tasks = SimTasks::new(Seed(1), Duration::ZERO);
 

@@ -12,7 +12,7 @@ use quorate::types::NodeId;
 
 use crate::clock::{SimClock, WallClock, WorldTime};
 use crate::entropy::{Seed, SimEntropy};
-use crate::gossip::{GossipField, Member, SimGossip};
+use crate::gossip::{GossipNetwork, Member, SimGossip};
 use crate::network::{NetworkOptions, SimNetwork, SimTransport};
 use crate::tasks::SimTasks;
 use crate::trace::{Event, TextLog, Trace};
@@ -79,7 +79,7 @@ pub struct World {
     time: WorldTime,
     trace: Arc<Trace>,
     network: Arc<SimNetwork>,
-    gossip: Arc<GossipField>,
+    gossip: Arc<GossipNetwork>,
     machines: Mutex<BTreeMap<NodeId, Machine>>,
 }
 
@@ -91,7 +91,7 @@ impl World {
         let trace = Trace::new(time, options.text);
         let network =
             SimNetwork::new(time, seed.of("network"), options.network, Arc::clone(&trace));
-        let gossip = GossipField::new(Arc::clone(&network));
+        let gossip = GossipNetwork::new(Arc::clone(&network));
         let machines = Mutex::default();
         Arc::new(Self { seed, options, time, trace, network, gossip, machines })
     }
@@ -139,8 +139,8 @@ impl World {
         let entropy = Arc::new(SimEntropy::new(seed));
         let transport = self.network.boot(node, &clock, &tasks);
         let member = Member { node, boot, address };
-        let draws = entropy.fork("gossip");
-        let gossip = SimGossip::join(&self.gossip, member, clock.clone(), &tasks, draws);
+        let gossip_entropy = entropy.fork("gossip");
+        let gossip = SimGossip::join(&self.gossip, member, clock.clone(), &tasks, gossip_entropy);
         if let Some(machine) = self.machines.lock().get_mut(&node) {
             machine.tasks.push(Arc::clone(&tasks));
         }
@@ -225,7 +225,7 @@ impl World {
         for node in self.nodes() {
             self.stop(node);
         }
-        self.network.couriers().stop_all();
+        self.network.delivery_tasks().stop_all();
         self.gossip.clear();
     }
 
@@ -233,7 +233,7 @@ impl World {
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         let machines = self.machines.lock();
-        let mut panics = self.network.couriers().panics();
+        let mut panics = self.network.delivery_tasks().panics();
         panics.extend(machines.values().flat_map(|m| &m.tasks).flat_map(|tasks| tasks.panics()));
         panics
     }

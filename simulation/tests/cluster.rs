@@ -35,24 +35,24 @@ static REPORTS: LazyLock<Vec<Report>> = LazyLock::new(|| {
 });
 
 #[test]
-fn nothing_acknowledged_is_lost_while_links_machines_and_clocks_fail() {
-    let again = |report: &Report| {
+fn acknowledged_writes_survive_network_machine_and_clock_faults() {
+    let describe_failure = |report: &Report| {
         format!(
             "to reproduce: quorate-simulation --scenario objects --seed {} --seconds {SECONDS}\n{}",
             report.seed.0,
             report.violations.join("\n")
         )
     };
-    let broke = REPORTS.iter().filter(|report| !report.violations.is_empty());
-    let broke: Vec<String> = broke.map(again).collect();
+    let failed = REPORTS.iter().filter(|report| !report.violations.is_empty());
+    let failed: Vec<String> = failed.map(describe_failure).collect();
 
-    assert!(broke.is_empty(), "{}", broke.join("\n"));
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 /// Guards against seeds that pass only because they exercise nothing.
 #[test]
-fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
-    for word in [
+fn seeds_cover_every_operation_outcome_and_fault() {
+    for outcome in [
         "read done",
         "read failed",
         "upload done",
@@ -61,8 +61,8 @@ fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
         "write not done",
         "write unknown",
     ] {
-        let count: u64 = REPORTS.iter().filter_map(|report| report.operations.get(word)).sum();
-        assert!(count > 0, "no operation had the outcome '{word}'");
+        let count: u64 = REPORTS.iter().filter_map(|report| report.operations.get(outcome)).sum();
+        assert!(count > 0, "no operation had the outcome '{outcome}'");
     }
     for fault in [
         "clock drift",

@@ -9,12 +9,12 @@ use std::path::Path;
 
 use quorate::env::mutation::Mutation;
 use quorate_simulation::coverage::{MARKS, POINTS};
-use quorate_simulation::mutations::{Finder, TABLE, TestName};
+use quorate_simulation::mutations::{Detector, TABLE, TestName};
 
 /// Returns the string arguments of all `probe::<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
     let mut found = Vec::new();
-    read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src"), &mut |text| {
+    visit_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src"), &mut |text| {
         for rest in text.split(&format!("probe::{call}(\"")).skip(1) {
             found.push(rest.split('"').next().unwrap().to_owned());
         }
@@ -22,13 +22,13 @@ fn literals(call: &str) -> Vec<String> {
     found
 }
 
-fn read(folder: &Path, look: &mut dyn FnMut(&str)) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn visit_sources(directory: &Path, visit: &mut dyn FnMut(&str)) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            read(&path, look);
+            visit_sources(&path, visit);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            look(&fs::read_to_string(path).unwrap());
+            visit(&fs::read_to_string(path).unwrap());
         }
     }
 }
@@ -47,17 +47,17 @@ fn assert_lists(call: &str, listed: &[&str]) {
 }
 
 #[test]
-fn every_crash_point_of_the_product_is_one_that_machines_die_at() {
+fn crash_point_list_matches_the_sources() {
     assert_lists("crash_point", POINTS);
 }
 
 #[test]
-fn every_mark_of_the_product_is_counted() {
+fn coverage_probe_list_matches_the_sources() {
     assert_lists("sometimes", MARKS);
 }
 
 #[test]
-fn every_bug_that_can_be_planted_is_in_the_table_once() {
+fn every_planted_bug_is_listed_once() {
     let mut in_table: Vec<Mutation> = TABLE.iter().map(|entry| entry.mutation).collect();
     in_table.sort_unstable();
 
@@ -65,9 +65,9 @@ fn every_bug_that_can_be_planted_is_in_the_table_once() {
 }
 
 #[test]
-fn every_test_that_finds_a_bug_is_where_the_table_says() {
+fn every_test_named_in_the_mutation_table_exists() {
     for entry in TABLE {
-        let Finder::Test(TestName { target, name }) = entry.finder else { continue };
+        let Detector::Test(TestName { target, name }) = entry.finder else { continue };
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let main = format!("tests/{target}/main.rs");
         let (file, name) = match name.split_once("::") {

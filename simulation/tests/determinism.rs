@@ -18,7 +18,7 @@ fn trace(scenario: &str, seed: u64) -> TraceSummary {
     scenario::find(scenario).unwrap().run_seed(Seed(seed), options).unwrap().trace
 }
 
-fn the_same_in_this_process(scenario: &str, seeds: u64) {
+fn assert_deterministic_in_process(scenario: &str, seeds: u64) {
     for seed in 1..=seeds {
         let first = trace(scenario, seed);
         let second = trace(scenario, seed);
@@ -28,7 +28,7 @@ fn the_same_in_this_process(scenario: &str, seeds: u64) {
     }
 }
 
-fn the_same_in_another_process(scenario: &str, seeds: u64) {
+fn assert_deterministic_across_processes(scenario: &str, seeds: u64) {
     let own: Vec<String> =
         (1..=seeds).map(|seed| format!("{:016x}", trace(scenario, seed).hash)).collect();
 
@@ -47,7 +47,7 @@ fn the_same_in_another_process(scenario: &str, seeds: u64) {
     assert_eq!(own, other);
 }
 
-fn different_seeds_differ(scenario: &str, seeds: u64) {
+fn assert_seeds_differ(scenario: &str, seeds: u64) {
     let mut hashes: Vec<u64> = (1..=seeds).map(|seed| trace(scenario, seed).hash).collect();
     let runs = hashes.len();
 
@@ -58,28 +58,28 @@ fn different_seeds_differ(scenario: &str, seeds: u64) {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run_in_this_process() {
-    the_same_in_this_process("register", 20);
+fn network_runs_are_deterministic_within_a_process() {
+    assert_deterministic_in_process("register", 20);
 }
 
 #[test]
-fn the_same_seed_of_real_nodes_is_the_same_run_in_this_process() {
-    the_same_in_this_process("objects", 5);
-    the_same_in_this_process("strong", 3);
+fn cluster_runs_are_deterministic_within_a_process() {
+    assert_deterministic_in_process("objects", 5);
+    assert_deterministic_in_process("strong", 3);
 }
 
 #[test]
-fn the_same_seed_is_the_same_run_in_another_process() {
-    the_same_in_another_process("register", 20);
+fn network_runs_are_deterministic_across_processes() {
+    assert_deterministic_across_processes("register", 20);
 }
 
 #[test]
-fn the_same_seed_of_real_nodes_is_the_same_run_in_another_process() {
-    the_same_in_another_process("objects", 5);
+fn cluster_runs_are_deterministic_across_processes() {
+    assert_deterministic_across_processes("objects", 5);
 }
 
 #[test]
-fn different_seeds_are_different_runs() {
-    different_seeds_differ("register", 20);
-    different_seeds_differ("objects", 5);
+fn different_seeds_produce_different_traces() {
+    assert_seeds_differ("register", 20);
+    assert_seeds_differ("objects", 5);
 }

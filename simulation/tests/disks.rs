@@ -22,26 +22,26 @@ use quorate::store::{
     Durability, Family, MetaStore, StoreError, has_unflagged_missing_extents,
 };
 use quorate::types::{ByteCount, DiskId, ExtentId, Key};
-use quorate_simulation::bays::Bays;
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::disk::SimDisk;
 use quorate_simulation::entropy::{Seed, SimEntropy};
-use quorate_simulation::faults::{self, Fault, Kind, Machines};
+use quorate_simulation::faults::{self, Fault, FaultTarget, Kind};
 use quorate_simulation::meta::MemMeta;
+use quorate_simulation::mounts::SimMounts;
 use quorate_simulation::power::Power;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-const HOME: &str = "/data";
+const DATA_DIRECTORY: &str = "/data";
 const A: &str = "/bay/0";
 const B: &str = "/bay/1";
 const C: &str = "/bay/2";
 
-type Work = Box<dyn FnOnce() + Send>;
+type BlockingWork = Box<dyn FnOnce() + Send>;
 
 thread_local! {
     /// The blocking operations that are stalled while a disk hang is simulated.
-    static HUNG: RefCell<Option<Vec<Work>>> = const { RefCell::new(None) };
+    static HUNG: RefCell<Option<Vec<BlockingWork>>> = const { RefCell::new(None) };
 }
 
 /// A scheduler that runs tasks on this thread and blocking operations inline.
@@ -56,7 +56,7 @@ impl Tasks for InlineTasks {
         self.0.spawn(name, task)
     }
 
-    fn run_blocking(&self, work: Work) {
+    fn run_blocking(&self, work: BlockingWork) {
         match HUNG.with_borrow(Option::is_some) {
             true => HUNG.with_borrow_mut(|hung| hung.as_mut().unwrap().push(work)),
             false => work(),
@@ -68,7 +68,7 @@ impl Tasks for InlineTasks {
 struct Machine {
     id: DiskId,
     home: SimDisk,
-    bays: Bays,
+    mounts: SimMounts,
     meta: MemMeta,
     power: Power,
     boots: u64,
@@ -78,15 +78,16 @@ impl Machine {
     fn new() -> Self {
         let power = Power::steady();
         let (home, meta) = (SimDisk::new(power.clone()), MemMeta::new(power.clone()));
-        let bays = Bays::filled(3, &power);
-        Self { id: DiskId::from_bytes([1; 16]), home, bays, meta, power, boots: 0 }
+        let mounts = SimMounts::filled(3, &power);
+        Self { id: DiskId::from_bytes([1; 16]), home, mounts, meta, power, boots: 0 }
     }
 
     /// Simulates a power failure and uses `power` for the next boot.
     fn crash(&mut self, seed: u64, power: Power) {
         self.home = self.home.crash(seed, power.clone());
         self.meta = self.meta.crash(seed, power.clone());
-        self.bays = self.bays.after(|name, disk| disk.crash(Seed(seed).of(name).0, power.clone()));
+        self.mounts =
+            self.mounts.after(|name, disk| disk.crash(Seed(seed).of(name).0, power.clone()));
         self.power = power;
     }
 
@@ -94,10 +95,10 @@ impl Machine {
         self.boots += 1;
         let named = named.iter().map(|name| (*name).to_owned()).collect();
         Disks::open(DisksDependencies {
-            folders: DiskDirectories { home: HOME.to_owned(), named },
+            folders: DiskDirectories { home: DATA_DIRECTORY.to_owned(), named },
             home: Arc::new(self.home.clone()),
             home_id: self.id,
-            mounts: Arc::new(self.bays.clone()),
+            mounts: Arc::new(self.mounts.clone()),
             meta: Arc::new(self.meta.clone()),
             tasks: Arc::new(InlineTasks(TokioTasks::current())),
             entropy: Arc::new(SimEntropy::new(Seed(self.boots))),
@@ -113,11 +114,11 @@ impl Machine {
         self.open(named).await.unwrap()
     }
 
-    fn pull(&self, name: &str) -> SimDisk {
-        self.bays.pull(name, &self.power).unwrap()
+    fn detach(&self, name: &str) -> SimDisk {
+        self.mounts.pull(name, &self.power).unwrap()
     }
 
-    fn places(&self) -> usize {
+    fn index_row_count(&self) -> usize {
         self.meta.rows().keys().filter(|(family, _)| *family == Family::Chunks).count()
     }
 }
@@ -127,21 +128,21 @@ fn extent(number: u8) -> ExtentId {
 }
 
 /// Stores an extent whose record identifies its content, as the record of a fragment does.
-async fn put_as(disks: &Disks, number: u8, filling: u8) -> Result<(), StoreError> {
-    let payload = Bytes::from(vec![filling; 900]);
+async fn put_filled(disks: &Disks, number: u8, fill_byte: u8) -> Result<(), StoreError> {
+    let payload = Bytes::from(vec![fill_byte; 900]);
     let chunks = vec![(Crc32c::of(&payload), payload); 2];
-    disks.put_whole(extent(number), 0, chunks, Bytes::from(vec![filling])).await
+    disks.put_whole(extent(number), 0, chunks, Bytes::from(vec![fill_byte])).await
 }
 
 async fn put_all(disks: &Disks, numbers: std::ops::Range<u8>) {
     for number in numbers {
-        put_as(disks, number, number).await.unwrap();
+        put_filled(disks, number, number).await.unwrap();
     }
 }
 
 /// Returns whether an extent is readable and matches its record. Panics if the extent is reported
 /// as absent.
-async fn is_whole(disks: &Disks, number: u8) -> bool {
+async fn is_intact(disks: &Disks, number: u8) -> bool {
     let found = match disks.find(extent(number), 0) {
         Err(StoreError::Damaged { .. }) => return false,
         found => found.unwrap().unwrap(),
@@ -150,28 +151,28 @@ async fn is_whole(disks: &Disks, number: u8) -> bool {
     read.len() == 2 && read.into_iter().all(|chunk| chunk.unwrap().1 == vec![found.record[0]; 900])
 }
 
-async fn whole_of(disks: &Disks, count: u8) -> usize {
-    let mut whole = 0;
+async fn count_intact(disks: &Disks, count: u8) -> usize {
+    let mut intact = 0;
     for number in 0..count {
-        whole += usize::from(is_whole(disks, number).await);
+        intact += usize::from(is_intact(disks, number).await);
     }
-    whole
+    intact
 }
 
 fn conditions(disks: &Disks) -> BTreeMap<String, &'static str> {
     disks.facts().into_iter().map(|disk| (disk.folder, disk.condition.name())).collect()
 }
 
-fn id_of(disks: &Disks, folder: &str) -> DiskId {
-    disks.facts().into_iter().find(|disk| disk.folder == folder).unwrap().id.unwrap()
+fn id_of(disks: &Disks, directory: &str) -> DiskId {
+    disks.facts().into_iter().find(|disk| disk.folder == directory).unwrap().id.unwrap()
 }
 
-async fn count_on(disks: &Disks, folder: &str) -> usize {
-    disks.held_on(id_of(disks, folder), None, 999).await.unwrap().len()
+async fn count_on(disks: &Disks, directory: &str) -> usize {
+    disks.held_on(id_of(disks, directory), None, 999).await.unwrap().len()
 }
 
 /// Drains the retiring disks, as the background worker does.
-async fn empty(disks: &Disks) -> Result<(), StoreError> {
+async fn drain_retiring(disks: &Disks) -> Result<(), StoreError> {
     while let Some(of) = disks.to_empty().into_iter().find(|of| !of.is_out) {
         for held in disks.held_on(of.disk, None, 999).await? {
             let found = disks.find(held.extent, 0)?.unwrap();
@@ -183,7 +184,7 @@ async fn empty(disks: &Disks) -> Result<(), StoreError> {
 }
 
 #[tokio::test]
-async fn a_disk_that_hangs_holds_few_threads_however_many_read_it() {
+async fn hung_disk_blocks_a_bounded_number_of_threads() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A]).await.unwrap();
     put_all(&disks, 0..1).await;
@@ -203,55 +204,55 @@ async fn a_disk_that_hangs_holds_few_threads_however_many_read_it() {
 }
 
 #[tokio::test]
-async fn disks_are_added_to_a_node_and_found_again_under_other_paths() {
+async fn added_disks_are_recognized_after_their_mount_paths_change() {
     let mut machine = Machine::new();
     put_all(&machine.open(&[]).await.unwrap(), 0..10).await;
 
     let disks = machine.restart(&[A, B]).await;
     put_all(&disks, 10..50).await;
     let (on_a, on_b) = (count_on(&disks, A).await, count_on(&disks, B).await);
-    assert_eq!((count_on(&disks, HOME).await, on_a + on_b), (10, 40));
+    assert_eq!((count_on(&disks, DATA_DIRECTORY).await, on_a + on_b), (10, 40));
     assert!(on_a >= 10 && on_b >= 10, "{on_a} and {on_b}");
-    let (a, b) = (machine.pull(A), machine.pull(B));
-    machine.bays.mount(C, a);
-    machine.bays.mount(A, b);
+    let (a, b) = (machine.detach(A), machine.detach(B));
+    machine.mounts.mount(C, a);
+    machine.mounts.mount(A, b);
     let disks = machine.restart(&[C, A]).await;
 
     assert_eq!(conditions(&disks).into_values().collect::<Vec<_>>(), ["ok", "ok", "tables"]);
-    assert_eq!((count_on(&disks, C).await, whole_of(&disks, 50).await), (on_a, 50));
+    assert_eq!((count_on(&disks, C).await, count_intact(&disks, 50).await), (on_a, 50));
 }
 
 #[tokio::test]
-async fn a_disk_that_is_not_mounted_is_missed_by_name_and_has_lost_nothing_when_it_is_back() {
+async fn unmounted_disk_is_reported_missing_and_is_intact_when_remounted() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A, B]).await.unwrap();
     put_all(&disks, 0..30).await;
     let on_b = count_on(&disks, B).await;
-    let a = machine.pull(A);
+    let a = machine.detach(A);
 
     for named in [&[A, B, C][..], &[B, C], &[B, C, "/nowhere"]] {
         let disks = machine.restart(named).await;
         assert_eq!((conditions(&disks)[A], conditions(&disks)[C]), ("missing", "unused"));
-        assert_eq!(whole_of(&disks, 30).await, on_b);
+        assert_eq!(count_intact(&disks, 30).await, on_b);
         assert!(has_unflagged_missing_extents(&machine.meta).unwrap());
-        let is_untouched = |name| machine.bays.disk(name).unwrap().list().unwrap().is_empty();
+        let is_untouched = |name| machine.mounts.disk(name).unwrap().list().unwrap().is_empty();
         assert!(is_untouched(A) && is_untouched(C));
     }
-    machine.bays.mount(A, a);
+    machine.mounts.mount(A, a);
     let disks = machine.restart(&[A, B, C]).await;
 
     assert_eq!((conditions(&disks)[A], conditions(&disks)[C]), ("ok", "ok"));
-    assert_eq!(whole_of(&disks, 30).await, 30);
+    assert_eq!(count_intact(&disks, 30).await, 30);
     assert!(!has_unflagged_missing_extents(&machine.meta).unwrap());
 }
 
 #[tokio::test]
-async fn what_is_not_this_nodes_is_not_used_and_a_disk_that_is_there_twice_is_refused() {
+async fn foreign_disks_are_unused_and_duplicate_mounts_are_rejected() {
     let mut other = Machine { id: DiskId::from_bytes([2; 16]), ..Machine::new() };
     put_all(&other.open(&[A]).await.unwrap(), 0..3).await;
     let mut machine = Machine::new();
-    machine.bays.mount(A, other.pull(A));
-    machine.bays.disk(B).unwrap().restore("thesis.tex", b"mine".to_vec());
+    machine.mounts.mount(A, other.detach(A));
+    machine.mounts.disk(B).unwrap().restore("thesis.tex", b"mine".to_vec());
 
     let disks = machine.open(&[A, B, C]).await.unwrap();
 
@@ -264,44 +265,44 @@ async fn what_is_not_this_nodes_is_not_used_and_a_disk_that_is_there_twice_is_re
     assert!(matches!(disks.replace(C).await, Err(DiskChangeError::InUse(_))));
     assert!(matches!(disks.replace("/other").await, Err(DiskChangeError::NotNamed(_))));
     assert!(matches!(disks.retire(C).await, Err(DiskChangeError::NoRoom { .. })));
-    machine.bays.mount(B, machine.bays.disk(C).unwrap());
-    let refused = machine.open(&[B, C]).await.map(drop).unwrap_err().to_string();
-    assert!(refused.contains(B) && refused.contains(C), "{refused}");
+    machine.mounts.mount(B, machine.mounts.disk(C).unwrap());
+    let error = machine.open(&[B, C]).await.map(drop).unwrap_err().to_string();
+    assert!(error.contains(B) && error.contains(C), "{error}");
 }
 
 #[tokio::test]
-async fn a_disk_that_fails_is_stopped_alone_and_replaced() {
+async fn failed_disk_is_isolated_and_can_be_replaced() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A, B]).await.unwrap();
     put_all(&disks, 0..20).await;
     let (on_a, old) = (count_on(&disks, A).await, id_of(&disks, A));
 
-    machine.bays.disk(A).unwrap().fail_syncs(1);
+    machine.mounts.disk(A).unwrap().fail_syncs(1);
     put_all(&disks, 20..40).await;
 
     assert_eq!((conditions(&disks)[A], conditions(&disks)[B]), ("failed", "ok"));
     assert!(disks.stopped().is_none());
-    assert_eq!(whole_of(&disks, 40).await, 40 - on_a);
+    assert_eq!(count_intact(&disks, 40).await, 40 - on_a);
     assert!(matches!(disks.replace(A).await, Err(DiskChangeError::StillThere(_))));
-    machine.pull(A);
+    machine.detach(A);
     disks.replace(A).await.unwrap();
     // Restores the lost extents, as the fetch worker would.
     for held in disks.held_on(old, None, 99).await.unwrap() {
-        put_as(&disks, held.extent.as_bytes()[0], 7).await.unwrap();
+        put_filled(&disks, held.extent.as_bytes()[0], 7).await.unwrap();
     }
     disks.settle(old).await.unwrap();
     assert_eq!((disks.facts().len(), conditions(&disks)[A]), (3, "ok"));
     let disks = machine.restart(&[A, B]).await;
     assert_eq!((disks.facts().len(), conditions(&disks)[A]), (3, "ok"));
-    assert_eq!((whole_of(&disks, 40).await, machine.places()), (40, 40));
+    assert_eq!((count_intact(&disks, 40).await, machine.index_row_count()), (40, 40));
 }
 
 #[tokio::test]
-async fn a_full_disk_leaves_the_bytes_to_the_others_and_a_capacity_refuses_clients() {
+async fn writes_avoid_a_full_disk_and_the_capacity_limit_rejects_clients() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A, B]).await.unwrap();
-    machine.bays.disk(A).unwrap().set_capacity(20_000);
-    machine.bays.disk(B).unwrap().set_capacity(200_000);
+    machine.mounts.disk(A).unwrap().set_capacity(20_000);
+    machine.mounts.disk(B).unwrap().set_capacity(200_000);
     disks.measure_headroom().unwrap();
     put_all(&disks, 0..80).await;
     assert!((3..=10).contains(&count_on(&disks, A).await));
@@ -311,13 +312,13 @@ async fn a_full_disk_leaves_the_bytes_to_the_others_and_a_capacity_refuses_clien
     disks.limit_to(Some(held + 1));
     put_all(&disks, 80..81).await;
 
-    assert!(matches!(put_as(&disks, 81, 1).await, Err(StoreError::Full { .. })));
+    assert!(matches!(put_filled(&disks, 81, 1).await, Err(StoreError::Full { .. })));
     assert!(matches!(disks.check_room_for_rows(1), Err(StoreError::Full { .. })));
-    put_as(&disks.for_repairs(), 81, 1).await.unwrap();
+    put_filled(&disks.for_repairs(), 81, 1).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_extent_that_is_forgotten_while_it_is_moved_stays_on_no_disk() {
+async fn extent_deleted_during_a_move_remains_on_no_disk() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A, B]).await.unwrap();
     put_all(&disks, 0..10).await;
@@ -325,58 +326,70 @@ async fn an_extent_that_is_forgotten_while_it_is_moved_stays_on_no_disk() {
     (0..10).for_each(|number| disks.forget(extent(number), 0, &mut batch));
 
     disks.retire(A).await.unwrap();
-    empty(&disks).await.unwrap();
+    drain_retiring(&disks).await.unwrap();
     machine.meta.write(&[batch], Durability::Synced).unwrap();
 
-    assert_eq!((machine.places(), disks.figures().live_bytes), (0, 0));
+    assert_eq!((machine.index_row_count(), disks.figures().live_bytes), (0, 0));
 }
 
 #[tokio::test]
-async fn an_extent_that_two_disks_sealed_before_a_crash_has_the_bytes_that_its_record_says() {
+async fn extent_sealed_on_two_disks_matches_its_record_after_a_crash() {
     for seed in 0..20 {
         let mut machine = Machine::new();
         let disks = machine.open(&[A, B]).await.unwrap();
         put_all(&disks, 0..12).await;
         for number in 0..12 {
             // One disk is full, so the extent is written to the other disk.
-            machine.bays.disk(if seed % 2 == 0 { A } else { B }).unwrap().fill_up();
-            put_as(&disks, number, 100 + number).await.unwrap();
+            machine.mounts.disk(if seed % 2 == 0 { A } else { B }).unwrap().fill_up();
+            put_filled(&disks, number, 100 + number).await.unwrap();
         }
 
         machine.crash(seed, Power::steady());
         let disks = machine.open(&[A, B]).await.unwrap();
 
-        assert_eq!((whole_of(&disks, 12).await, machine.places()), (12, 12), "seed {seed}");
+        assert_eq!(
+            (count_intact(&disks, 12).await, machine.index_row_count()),
+            (12, 12),
+            "seed {seed}"
+        );
     }
 }
 
 #[tokio::test]
-async fn a_disk_is_retired_without_a_loss_whenever_power_goes_out() {
-    for folder in [A, HOME] {
-        let named = [HOME, A, B];
+async fn retiring_a_disk_survives_a_power_failure_at_every_step() {
+    for directory in [A, DATA_DIRECTORY] {
+        let named = [DATA_DIRECTORY, A, B];
         for steps in 0.. {
             let mut machine = Machine::new();
             put_all(&machine.open(&named).await.unwrap(), 0..15).await;
             machine.crash(steps, Power::cut_after(steps));
-            let mut was_told = false;
+            let mut retire_acknowledged = false;
             if let Ok(disks) = machine.open(&named).await {
-                was_told = disks.retire(folder).await.is_ok();
-                let _power_may_go_out = empty(&disks).await;
+                retire_acknowledged = disks.retire(directory).await.is_ok();
+                let _power_may_go_out = drain_retiring(&disks).await;
             }
             let was_cut = machine.power.is_off();
             machine.crash(steps, Power::steady());
 
             let disks = machine.open(&named).await.unwrap();
-            assert_eq!((whole_of(&disks, 15).await, machine.places()), (15, 15), "step {steps}");
-            if !was_told {
-                disks.retire(folder).await.unwrap();
+            assert_eq!(
+                (count_intact(&disks, 15).await, machine.index_row_count()),
+                (15, 15),
+                "step {steps}"
+            );
+            if !retire_acknowledged {
+                disks.retire(directory).await.unwrap();
             }
-            empty(&disks).await.unwrap();
-            assert_eq!(conditions(&disks)[folder], "retired", "step {steps}");
-            disks.replace(folder).await.unwrap();
+            drain_retiring(&disks).await.unwrap();
+            assert_eq!(conditions(&disks)[directory], "retired", "step {steps}");
+            disks.replace(directory).await.unwrap();
             put_all(&disks, 15..30).await;
             let disks = machine.restart(&named).await;
-            assert_eq!((whole_of(&disks, 30).await, machine.places()), (30, 30), "step {steps}");
+            assert_eq!(
+                (count_intact(&disks, 30).await, machine.index_row_count()),
+                (30, 30),
+                "step {steps}"
+            );
             if !was_cut {
                 assert!(steps > 20, "only {steps} steps were exercised");
                 break;
@@ -413,12 +426,12 @@ async fn filled_cluster(code: Option<&str>) -> Arc<Cluster> {
 }
 
 #[test]
-fn what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks() {
+fn extents_of_a_lost_disk_count_as_missing_until_restored() {
     for code in [None, Some("2+1")] {
         simulate(async {
             let cluster = filled_cluster(code).await;
-            let (world, unlucky) = (Arc::clone(cluster.world()), World::node_id(1));
-            let node = cluster.node(unlucky).unwrap();
+            let (world, victim) = (Arc::clone(cluster.world()), World::node_id(1));
+            let node = cluster.node(victim).unwrap();
             let lost = count_on(node.blobs.segments(), A).await;
             assert!(lost > 0);
             let missing = async || {
@@ -433,8 +446,8 @@ fn what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks() {
                 "every partition must count as incomplete until the lost extents are identified"
             );
 
-            faults::cut_off(&world, &[unlucky]);
-            cluster.strike(Fault::at(Kind::BayLost, unlucky));
+            faults::isolate_nodes(&world, &[victim]);
+            cluster.strike(Fault::at(Kind::BayLost, victim));
             world.time().sleep(Duration::from_secs(10)).await;
             assert_eq!(missing().await, lost as u64, "lost extents must count as missing");
             faults::heal(&world, &world.nodes(), &cluster);

@@ -13,7 +13,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
 /// An initialized three-node cluster.
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
 }
 
@@ -21,7 +21,7 @@ fn id(number: u8) -> NodeId {
     World::node_id(number)
 }
 
-impl Lab {
+impl TestCluster {
     async fn new(seed: u64) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         let cluster = Cluster::new(&world, ClusterOptions::default(), Box::new(|_, _| {})).unwrap();
@@ -30,7 +30,7 @@ impl Lab {
         Self { cluster }
     }
 
-    async fn pause(&self, seconds: u64) {
+    async fn sleep(&self, seconds: u64) {
         self.cluster.world().time().sleep(Duration::from_secs(seconds)).await;
     }
 
@@ -42,25 +42,25 @@ impl Lab {
 
     /// Waits for `seconds`, crashes all nodes, and rolls one node's rows back to their state before
     /// the wait.
-    async fn end_all_and_put_back(&self, number: u8, seconds: u64) {
+    async fn crash_all_and_roll_back(&self, number: u8, seconds: u64) {
         let old = self.cluster.rows(id(number));
-        self.pause(seconds).await;
+        self.sleep(seconds).await;
         (1..=3).for_each(|node| self.cluster.crash(id(node)));
         self.cluster.put_back(id(number), old);
     }
 
     /// Waits until a node learns from its peers that its data directory is outdated.
-    async fn until_accused(&self, node: &Node) {
+    async fn wait_for_rollback_detection(&self, node: &Node) {
         for _ in 0..60 {
             if node.membership.verdict().borrow().is_some() {
                 return;
             }
-            self.pause(1).await;
+            self.sleep(1).await;
         }
         panic!("the rolled-back data directory was not detected");
     }
 
-    fn end(self) {
+    fn shut_down(self) {
         let world = Arc::clone(self.cluster.world());
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
@@ -69,14 +69,14 @@ impl Lab {
 }
 
 #[test]
-fn an_old_folder_is_found_out_after_ten_starts_alone() {
+fn rollback_is_detected_after_ten_restarts_without_peers() {
     simulate(async {
-        let lab = Lab::new(1).await;
-        lab.pause(30).await;
-        lab.end_all_and_put_back(3, 45).await;
+        let harness = TestCluster::new(1).await;
+        harness.sleep(30).await;
+        harness.crash_all_and_roll_back(3, 45).await;
         for _ in 0..10 {
-            let alone = lab.start(3).await;
-            lab.pause(4).await;
+            let alone = harness.start(3).await;
+            harness.sleep(4).await;
             assert_eq!(
                 *alone.membership.verdict().borrow(),
                 None,
@@ -84,60 +84,63 @@ fn an_old_folder_is_found_out_after_ten_starts_alone() {
             );
         }
 
-        let old = lab.cluster.node(id(3)).unwrap();
-        lab.start(1).await;
-        lab.start(2).await;
+        let old = harness.cluster.node(id(3)).unwrap();
+        harness.start(1).await;
+        harness.start(2).await;
 
-        lab.until_accused(&old).await;
+        harness.wait_for_rollback_detection(&old).await;
         drop(old);
-        lab.end();
+        harness.shut_down();
     })
     .unwrap();
 }
 
 #[test]
-fn an_old_folder_that_was_found_out_is_not_started_again() {
+fn node_does_not_restart_after_a_detected_rollback() {
     simulate(async {
-        let lab = Lab::new(2).await;
-        lab.pause(30).await;
-        lab.end_all_and_put_back(3, 45).await;
-        lab.start(1).await;
-        lab.start(2).await;
-        let old = lab.start(3).await;
-        lab.until_accused(&old).await;
+        let harness = TestCluster::new(2).await;
+        harness.sleep(30).await;
+        harness.crash_all_and_roll_back(3, 45).await;
+        harness.start(1).await;
+        harness.start(2).await;
+        let old = harness.start(3).await;
+        harness.wait_for_rollback_detection(&old).await;
         drop(old);
 
         for start in 1..=2 {
-            lab.cluster.start(id(3));
-            lab.pause(5).await;
+            harness.cluster.start(id(3));
+            harness.sleep(5).await;
 
-            assert!(lab.cluster.node(id(3)).is_none(), "start {start}");
-            let refusals = lab.cluster.failures();
-            assert_eq!(refusals.len(), start, "{refusals:?}");
-            assert!(refusals.iter().all(|told| told.contains("with --rebuild")), "{refusals:?}");
+            assert!(harness.cluster.node(id(3)).is_none(), "start {start}");
+            let failures = harness.cluster.failures();
+            assert_eq!(failures.len(), start, "{failures:?}");
+            assert!(
+                failures.iter().all(|failure| failure.contains("with --rebuild")),
+                "{failures:?}"
+            );
         }
-        lab.end();
+        harness.shut_down();
     })
     .unwrap();
 }
 
 #[test]
-fn a_whole_cluster_that_starts_at_once_confirms_its_folders() {
+fn full_cluster_restart_confirms_all_data_directories() {
     simulate(async {
-        let lab = Lab::new(3).await;
-        lab.pause(30).await;
+        let harness = TestCluster::new(3).await;
+        harness.sleep(30).await;
         for _ in 0..2 {
-            (1..=3).for_each(|node| lab.cluster.crash(id(node)));
-            (1..=3).for_each(|node| lab.cluster.start(id(node)));
-            lab.pause(10).await;
+            (1..=3).for_each(|node| harness.cluster.crash(id(node)));
+            (1..=3).for_each(|node| harness.cluster.start(id(node)));
+            harness.sleep(10).await;
         }
 
-        for node in lab.cluster.all_up(Duration::from_secs(5)).await.unwrap() {
+        for node in harness.cluster.all_up(Duration::from_secs(5)).await.unwrap() {
             assert!(*node.membership.confirmed().borrow());
             assert_eq!(*node.membership.verdict().borrow(), None);
         }
-        assert_eq!(lab.cluster.failures(), Vec::<String>::new());
-        lab.end();
+        assert_eq!(harness.cluster.failures(), Vec::<String>::new());
+        harness.shut_down();
     })
     .unwrap();
 }

@@ -60,7 +60,7 @@ async fn live(handle: &ChitchatHandle) -> usize {
 }
 
 #[test]
-fn all_notice_a_death_within_four_seconds_and_suspect_nobody_else() {
+fn failure_is_detected_within_four_seconds_without_false_positives() {
     let counted = simulate(async {
         let (transport, time) = (ChannelTransport::default(), WorldTime::begin());
         let all: Vec<u16> = (0..20).collect();
@@ -106,33 +106,33 @@ fn syn_of(known: u16) -> ChitchatMessage {
     ChitchatMessage::deserialize(&mut &bytes[..]).unwrap()
 }
 
-async fn answered(known: u16) -> bool {
+async fn gets_response(known: u16) -> bool {
     let (transport, time) = (ChannelTransport::default(), WorldTime::begin());
     let _node = start(&transport, 0, 1, &[]).await;
     let mut peer: Box<dyn Socket> = transport.open(address(1)).await.unwrap();
     peer.send(address(0), syn_of(known)).await.unwrap();
-    let mut answered = false;
+    let mut gets_response = false;
     for _ in 0..10 {
         let pause = std::pin::pin!(time.sleep(Duration::from_millis(100)));
         let message = std::pin::pin!(peer.recv());
         if let futures_util::future::Either::Left((message, _)) =
             futures_util::future::select(message, pause).await
         {
-            answered |= matches!(message.unwrap().1, ChitchatMessage::SynAck { .. });
+            gets_response |= matches!(message.unwrap().1, ChitchatMessage::SynAck { .. });
         }
     }
-    answered
+    gets_response
 }
 
 #[test]
-fn one_message_holds_895_lives_and_no_more() {
+fn message_holds_at_most_895_incarnations() {
     // The response also lists the responding node itself.
-    assert!(simulate(answered(894)).unwrap());
-    assert!(!simulate(answered(895)).unwrap());
+    assert!(simulate(gets_response(894)).unwrap());
+    assert!(!simulate(gets_response(895)).unwrap());
 }
 
 #[test]
-fn every_life_of_a_node_counts_and_is_forgotten_soon() {
+fn old_incarnations_are_tracked_until_they_expire() {
     let known = simulate(async {
         let (transport, time) = (ChannelTransport::default(), WorldTime::begin());
         let watcher = start(&transport, 0, 1, &[]).await;

@@ -53,7 +53,7 @@ impl Failures {
     }
 }
 
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
     /// Each acknowledged object's key and size.
     objects: Vec<(String, usize)>,
@@ -69,12 +69,12 @@ fn codes(status: &ClusterStatus) -> BTreeSet<&str> {
 
 /// Returns whether the status reports lost partitions. Lost objects also raise `DATA_LOST`, but
 /// they do not explain a 404.
-fn names_lost_partitions(status: &ClusterStatus) -> bool {
+fn reports_lost_partitions(status: &ClusterStatus) -> bool {
     let mut losses = status.health.findings.iter().filter(|finding| finding.code == "DATA_LOST");
     losses.any(|finding| finding.summary.contains("lost all replicas"))
 }
 
-impl Lab {
+impl TestCluster {
     async fn new(seed: u64, setup: Setup) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         let options = ClusterOptions {
@@ -89,20 +89,20 @@ impl Lab {
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         cluster.founders().iter().for_each(|node| cluster.start(*node));
         cluster.init().await.unwrap();
-        let mut lab = Self { cluster, objects: Vec::new() };
-        lab.sleep(5).await;
+        let mut harness = Self { cluster, objects: Vec::new() };
+        harness.sleep(5).await;
         let request = CreateBucket::new(BUCKET.parse().unwrap(), OwnerId("o".into()), setup.level);
         let request = CreateBucket { n: Some(setup.n), ..request };
-        lab.node(1).directory.create_bucket(request).await.unwrap();
+        harness.node(1).directory.create_bucket(request).await.unwrap();
         let large = options.code.map_or(20_000, |code| code.data() << 18);
-        lab.objects.extend((0..SMALL_OBJECTS).map(|it| (format!("small/{it}"), 1 + it * 20)));
-        lab.objects.extend((0..LARGE_OBJECTS).map(|it| (format!("large/{it}"), large)));
-        for (name, size) in &lab.objects {
-            lab.put(name, *size).await;
+        harness.objects.extend((0..SMALL_OBJECTS).map(|it| (format!("small/{it}"), 1 + it * 20)));
+        harness.objects.extend((0..LARGE_OBJECTS).map(|it| (format!("large/{it}"), large)));
+        for (name, size) in &harness.objects {
+            harness.put(name, *size).await;
         }
-        lab.sleep(30).await;
-        assert_eq!(lab.status().await.health.findings, []);
-        lab
+        harness.sleep(30).await;
+        assert_eq!(harness.status().await.health.findings, []);
+        harness
     }
 
     async fn sleep(&self, seconds: u64) {
@@ -173,9 +173,9 @@ impl Lab {
     }
 
     /// Commits a membership change and waits up to two minutes for it to complete.
-    async fn change_members(&self, wish: StagedChange) {
+    async fn change_members(&self, change: StagedChange) {
         let topology = self.node(1).topology.clone();
-        topology.stage(&StageRequest { wishes: vec![wish] }).await.unwrap();
+        topology.stage(&StageRequest { wishes: vec![change] }).await.unwrap();
         topology.commit(DangerPolicy::Accepted).await.unwrap();
         for _ in 0..120 {
             if topology.layout().unwrap().course().goal.is_none() {
@@ -215,7 +215,7 @@ impl Lab {
             );
         }
         assert!(
-            failures.not_found.is_empty() || names_lost_partitions(&status),
+            failures.not_found.is_empty() || reports_lost_partitions(&status),
             "objects return 404 but no lost partition is reported: {context}"
         );
         let (listed, is_complete) = self.listed(Availability::Unreadable).await;
@@ -230,7 +230,7 @@ impl Lab {
         (failures, status)
     }
 
-    fn end(self) {
+    fn shut_down(self) {
         let world = Arc::clone(self.cluster.world());
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
@@ -252,7 +252,7 @@ fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
     let mut outcomes = BTreeSet::new();
     for (seed, setup) in (0..12).zip(SETUPS.into_iter().cycle()) {
         let run = async move {
-            let lab = Lab::new(seed, setup).await;
+            let harness = TestCluster::new(seed, setup).await;
             // Node 1 is the client's gateway, so no fault affects it.
             let pick = |purpose: &str, permille| {
                 let is_hit =
@@ -260,12 +260,12 @@ fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
                 (2..=setup.nodes).filter(is_hit).collect::<Vec<u8>>()
             };
             let (wiped, stopped) = (pick("wiped", 300), pick("stopped", 350));
-            lab.wipe(&wiped).await;
-            let (after_wipe, _) = lab.check(&format!("{setup:?}, wiped {wiped:?}")).await;
-            lab.stop(&stopped).await;
+            harness.wipe(&wiped).await;
+            let (after_wipe, _) = harness.check(&format!("{setup:?}, wiped {wiped:?}")).await;
+            harness.stop(&stopped).await;
             let context = format!("{setup:?}, wiped {wiped:?}, stopped {stopped:?}");
-            let (after_stop, _) = lab.check(&context).await;
-            lab.end();
+            let (after_stop, _) = harness.check(&context).await;
+            harness.shut_down();
             (after_wipe.is_empty(), after_stop.is_empty())
         };
         outcomes.insert(simulate(Box::pin(run)).unwrap());
@@ -280,37 +280,39 @@ fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
 #[test]
 fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
     simulate(Box::pin(async {
-        let lab = Lab::new(1, SETUPS[0]).await;
-        lab.wipe(&[2]).await;
-        let (failures, _) = lab.check("wiped").await;
+        let harness = TestCluster::new(1, SETUPS[0]).await;
+        harness.wipe(&[2]).await;
+        let (failures, _) = harness.check("wiped").await;
         assert!(!failures.not_found.is_empty() && !failures.errors.is_empty(), "{failures:?}");
-        assert_eq!(lab.listed(Availability::Lost).await.0, failures.errors);
+        assert_eq!(harness.listed(Availability::Lost).await.0, failures.errors);
 
         // The node that detected the loss is down, and the others were restarted.
-        lab.stop(&[1, 2, 3]).await;
-        [1, 3].into_iter().for_each(|number| lab.cluster.start(World::node_id(number)));
-        lab.sleep(30).await;
-        assert!(names_lost_partitions(&lab.status().await));
-        lab.cluster.start(World::node_id(2));
-        lab.sleep(30).await;
+        harness.stop(&[1, 2, 3]).await;
+        [1, 3].into_iter().for_each(|number| harness.cluster.start(World::node_id(number)));
+        harness.sleep(30).await;
+        assert!(reports_lost_partitions(&harness.status().await));
+        harness.cluster.start(World::node_id(2));
+        harness.sleep(30).await;
 
-        lab.acknowledge().await;
-        let status = lab.node(3).status(Level::Strong).await;
+        harness.acknowledge().await;
+        let status = harness.node(3).status(Level::Strong).await;
         assert!(!codes(&status).contains("DATA_LOST"), "{:#?}", status.health);
         assert!(codes(&status).contains("OBJECTS_LOST"), "{:#?}", status.health);
 
-        for (name, size) in lab.objects.iter().filter(|(name, _)| failures.errors.contains(name)) {
-            lab.put(name, *size).await;
+        for (name, size) in
+            harness.objects.iter().filter(|(name, _)| failures.errors.contains(name))
+        {
+            harness.put(name, *size).await;
         }
-        lab.sleep(150).await;
-        assert_eq!(lab.status().await.health.findings, []);
+        harness.sleep(150).await;
+        assert_eq!(harness.status().await.health.findings, []);
 
-        lab.wipe(&[2]).await;
+        harness.wipe(&[2]).await;
         assert!(
-            names_lost_partitions(&lab.status().await),
+            reports_lost_partitions(&harness.status().await),
             "a second loss must be reported after the first was acknowledged"
         );
-        lab.end();
+        harness.shut_down();
     }))
     .unwrap();
 }
@@ -318,43 +320,44 @@ fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
 #[test]
 fn removing_the_only_replica_while_it_is_down_is_reported_as_a_loss() {
     simulate(Box::pin(async {
-        let lab = Lab::new(2, Setup { nodes: 4, ..SETUPS[0] }).await;
-        lab.stop(&[4]).await;
-        assert!(!codes(&lab.status().await).contains("DATA_LOST"));
+        let harness = TestCluster::new(2, Setup { nodes: 4, ..SETUPS[0] }).await;
+        harness.stop(&[4]).await;
+        assert!(!codes(&harness.status().await).contains("DATA_LOST"));
 
-        lab.change_members(StagedChange::Remove { node: World::node_id(4).to_string() }).await;
-        lab.sleep(30).await;
+        harness.change_members(StagedChange::Remove { node: World::node_id(4).to_string() }).await;
+        harness.sleep(30).await;
 
-        let (failures, _) = lab.check("removed").await;
+        let (failures, _) = harness.check("removed").await;
         assert!(!failures.not_found.is_empty());
-        lab.end();
+        harness.shut_down();
     }))
     .unwrap();
 }
 
 #[test]
-fn fragments_that_no_object_refers_to_raise_no_alarm_and_delay_no_plan() {
+fn unreferenced_fragments_raise_no_alarm_and_do_not_delay_a_rebalance() {
     simulate(Box::pin(async {
-        let mut lab =
-            Lab::new(3, Setup { nodes: 5, n: 3, level: Level::Strict, code: Some("4+1") }).await;
-        for (name, size) in lab.objects.iter_mut().skip(SMALL_OBJECTS) {
+        let mut harness =
+            TestCluster::new(3, Setup { nodes: 5, n: 3, level: Level::Strict, code: Some("4+1") })
+                .await;
+        for (name, size) in harness.objects.iter_mut().skip(SMALL_OBJECTS) {
             *size = 1;
             assert!(name.starts_with("large/"));
         }
-        for (name, size) in &lab.objects[SMALL_OBJECTS..] {
-            lab.put(name, *size).await;
+        for (name, size) in &harness.objects[SMALL_OBJECTS..] {
+            harness.put(name, *size).await;
         }
 
         // Three fragments of each overwritten object are left, as after a PUT that failed.
-        lab.wipe(&[2, 3]).await;
+        harness.wipe(&[2, 3]).await;
 
-        assert_eq!(lab.node(2).blobs.stranded_extents().len(), LARGE_OBJECTS);
-        assert_eq!(lab.status().await.health.findings, []);
-        lab.cluster.start(World::node_id(6));
-        lab.sleep(10).await;
-        lab.change_members(StagedChange::Add { node: World::node_id(6).to_string() }).await;
-        assert!(lab.check("grown").await.0.is_empty());
-        lab.end();
+        assert_eq!(harness.node(2).blobs.stranded_extents().len(), LARGE_OBJECTS);
+        assert_eq!(harness.status().await.health.findings, []);
+        harness.cluster.start(World::node_id(6));
+        harness.sleep(10).await;
+        harness.change_members(StagedChange::Add { node: World::node_id(6).to_string() }).await;
+        assert!(harness.check("grown").await.0.is_empty());
+        harness.shut_down();
     }))
     .unwrap();
 }

@@ -35,19 +35,19 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 const DAY: Duration = Duration::from_secs(3_200);
 /// The time from node start to the first lifecycle scan, in seconds. Later scans run every 800
 /// seconds.
-const FIRST_LOOK: u64 = 200;
+const FIRST_SCAN_SECONDS: u64 = 200;
 const HOUR_MILLIS: i64 = 3_600_000;
 
 /// The number of objects, which is enough for every node to be responsible for some.
 const KEYS: usize = 60;
 
 /// A freshly started cluster with a strong bucket.
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
     bucket: Arc<BucketRecord>,
 }
 
-impl Lab {
+impl TestCluster {
     fn id(number: u8) -> NodeId {
         World::node_id(number)
     }
@@ -57,12 +57,12 @@ impl Lab {
     }
 
     /// Waits until the simulation has run for `time`.
-    async fn until(&self, time: Duration) {
+    async fn sleep_until(&self, time: Duration) {
         let world = self.cluster.world().time();
         world.sleep(time.saturating_sub(world.elapsed())).await;
     }
 
-    fn put_ahead(&self, number: u8) {
+    fn advance_clock(&self, number: u8) {
         self.cluster.world().wall(Self::id(number)).unwrap().jump(HOUR_MILLIS);
     }
 
@@ -89,14 +89,15 @@ impl Lab {
     async fn with_retained(self, name: &str) -> (Self, Option<VersionId>) {
         let versioned =
             self.catalog(2).directory().set_versioning(&self.bucket, Versioning::Enabled).await;
-        let lab = Self { bucket: versioned.unwrap(), ..self };
-        let now = lab.cluster.world().wall(Self::id(2)).unwrap().now();
-        let until = UnixMillis(now.0 + 1_800_000);
-        let retention = Some(Retention { mode: RetentionMode::Compliance, until });
+        let harness = Self { bucket: versioned.unwrap(), ..self };
+        let now = harness.cluster.world().wall(Self::id(2)).unwrap().now();
+        let sleep_until = UnixMillis(now.0 + 1_800_000);
+        let retention = Some(Retention { mode: RetentionMode::Compliance, until: sleep_until });
         let lock = ObjectLock { retention, hold: None };
-        lab.put(name, NewObject { lock, ..NewObject::default() }).await;
-        let (head, _) = lab.catalog(2).head_object(&lab.bucket, &key(name), None).await.unwrap();
-        (lab, head.version)
+        harness.put(name, NewObject { lock, ..NewObject::default() }).await;
+        let (record, _) =
+            harness.catalog(2).head_object(&harness.bucket, &key(name), None).await.unwrap();
+        (harness, record.version)
     }
 
     async fn count(&self) -> usize {
@@ -118,16 +119,16 @@ fn expiring(expiration: Expiration) -> Vec<LifecycleRule> {
     vec![LifecycleRule { expiration: Some(expiration), ..rule() }]
 }
 
-fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(Lab) -> F) {
+fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(TestCluster) -> F) {
     let run = async move {
         let world = World::new(Seed(seed), WorldOptions::default());
-        let usual = ClusterOptions::default();
-        let collection = GcSettings { lifecycle_day: DAY, ..usual.collection };
-        let options = ClusterOptions { nodes, collection, ..usual };
+        let defaults = ClusterOptions::default();
+        let collection = GcSettings { lifecycle_day: DAY, ..defaults.collection };
+        let options = ClusterOptions { nodes, collection, ..defaults };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         cluster.init().await.unwrap();
-        let catalog = cluster.node(Lab::id(1)).unwrap().catalog.clone();
+        let catalog = cluster.node(TestCluster::id(1)).unwrap().catalog.clone();
         let (name, owner) = ("tests".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
         while catalog.directory().create_bucket(request.clone()).await.is_err() {
@@ -135,7 +136,7 @@ fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(L
         }
         let bucket = catalog.directory().bucket(request.name.as_str()).unwrap();
         drop(catalog);
-        test(Lab { cluster: Arc::clone(&cluster), bucket }).await;
+        test(TestCluster { cluster: Arc::clone(&cluster), bucket }).await;
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
         assert_eq!(cluster.failures(), Vec::<String>::new());
@@ -145,90 +146,94 @@ fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(L
 }
 
 #[test]
-fn a_node_whose_clock_is_ahead_expires_objects_by_the_others_clocks() {
-    with_bucket(1, 3, |lab| async move {
-        lab.put_all().await;
-        lab.set_rules(expiring(Expiration::Days(1))).await;
+fn node_with_a_fast_clock_expires_objects_by_peer_time() {
+    with_bucket(1, 3, |harness| async move {
+        harness.put_all().await;
+        harness.set_rules(expiring(Expiration::Days(1))).await;
 
-        lab.put_ahead(1);
+        harness.advance_clock(1);
 
-        lab.until(DAY - Duration::from_secs(100)).await;
-        assert_eq!(lab.count().await, KEYS);
-        lab.until(DAY + Duration::from_secs(500)).await;
-        assert_eq!(lab.count().await, 0);
+        harness.sleep_until(DAY - Duration::from_secs(100)).await;
+        assert_eq!(harness.count().await, KEYS);
+        harness.sleep_until(DAY + Duration::from_secs(500)).await;
+        assert_eq!(harness.count().await, 0);
     });
 }
 
 #[test]
-fn a_clock_that_jumps_ahead_right_before_a_look_expires_nothing() {
+fn clock_jump_just_before_a_scan_expires_nothing() {
     // Peer clocks are sampled every three seconds, so the jump goes unnoticed until the next
     // sample.
     for early in [50, 900, 1_700] {
-        with_bucket(2, 3, |lab| async move {
-            lab.put_all().await;
-            lab.set_rules(expiring(Expiration::Days(1))).await;
-            lab.until(Duration::from_secs(FIRST_LOOK) - Duration::from_millis(early)).await;
+        with_bucket(2, 3, |harness| async move {
+            harness.put_all().await;
+            harness.set_rules(expiring(Expiration::Days(1))).await;
+            harness
+                .sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS) - Duration::from_millis(early))
+                .await;
 
-            lab.put_ahead(1);
+            harness.advance_clock(1);
 
-            lab.until(Duration::from_secs(FIRST_LOOK + 30)).await;
-            assert_eq!(lab.count().await, KEYS, "the clock jumped {early} ms before the scan");
+            harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS + 30)).await;
+            assert_eq!(harness.count().await, KEYS, "the clock jumped {early} ms before the scan");
         });
     }
 }
 
 #[test]
-fn a_node_whose_clock_is_ahead_judges_no_retention_to_be_over() {
-    with_bucket(3, 3, |lab| async move {
-        let (lab, version) = lab.with_retained("k").await;
+fn fast_clock_does_not_end_retention_early() {
+    with_bucket(3, 3, |harness| async move {
+        let (harness, version) = harness.with_retained("k").await;
 
-        lab.put_ahead(1);
-        lab.until(Duration::from_secs(100)).await;
+        harness.advance_clock(1);
+        harness.sleep_until(Duration::from_secs(100)).await;
 
         let deletion = DeletionRequest { version, ..DeletionRequest::default() };
-        let ahead = lab.catalog(1).delete_object(&lab.bucket, &key("k"), deletion.clone()).await;
-        let right = lab.catalog(2).delete_object(&lab.bucket, &key("k"), deletion).await;
+        let ahead =
+            harness.catalog(1).delete_object(&harness.bucket, &key("k"), deletion.clone()).await;
+        let correct = harness.catalog(2).delete_object(&harness.bucket, &key("k"), deletion).await;
         assert!(matches!(ahead, Err(CatalogError::Locked)), "{ahead:?}");
-        assert!(matches!(right, Err(CatalogError::Locked)), "{right:?}");
+        assert!(matches!(correct, Err(CatalogError::Locked)), "{correct:?}");
     });
 }
 
 #[test]
-fn a_node_that_just_started_with_a_clock_ahead_judges_no_retention_to_be_over() {
-    with_bucket(8, 3, |lab| async move {
-        let (lab, version) = lab.with_retained("k").await;
+fn fast_clock_at_startup_does_not_end_retention_early() {
+    with_bucket(8, 3, |harness| async move {
+        let (harness, version) = harness.with_retained("k").await;
         let deletion = DeletionRequest { version, ..DeletionRequest::default() };
 
-        lab.cluster.crash(Lab::id(1));
-        lab.put_ahead(1);
-        lab.cluster.start(Lab::id(1));
+        harness.cluster.crash(TestCluster::id(1));
+        harness.advance_clock(1);
+        harness.cluster.start(TestCluster::id(1));
 
         // The request arrives before the node has sampled any peer's clock.
         let ahead = loop {
-            if let Some(node) = lab.cluster.node(Lab::id(1)) {
+            if let Some(node) = harness.cluster.node(TestCluster::id(1)) {
                 let removed =
-                    node.catalog.delete_object(&lab.bucket, &key("k"), deletion.clone()).await;
+                    node.catalog.delete_object(&harness.bucket, &key("k"), deletion.clone()).await;
                 if !matches!(removed, Err(CatalogError::Unavailable { .. })) {
                     break removed;
                 }
             }
-            lab.cluster.world().time().sleep(Duration::from_millis(1)).await;
+            harness.cluster.world().time().sleep(Duration::from_millis(1)).await;
         };
         assert!(matches!(ahead, Err(CatalogError::Locked)), "{ahead:?}");
     });
 }
 
 #[test]
-fn a_node_whose_clock_is_far_ahead_names_uploads_by_the_others_and_takes_no_parts() {
-    with_bucket(6, 3, |lab| async move {
-        lab.put_ahead(1);
-        lab.until(Duration::from_secs(30)).await;
+fn skewed_node_uses_peer_time_for_upload_ids_and_rejects_parts() {
+    with_bucket(6, 3, |harness| async move {
+        harness.advance_clock(1);
+        harness.sleep_until(Duration::from_secs(30)).await;
 
-        let (ahead, bucket) = (lab.catalog(1), Arc::clone(&lab.bucket));
-        let begun = ahead.uploads().create(&bucket, key("k"), NewObject::default()).await.unwrap();
+        let (ahead, bucket) = (harness.catalog(1), Arc::clone(&harness.bucket));
+        let created =
+            ahead.uploads().create(&bucket, key("k"), NewObject::default()).await.unwrap();
 
-        let upload = begun.0;
-        let now = lab.cluster.world().wall(Lab::id(2)).unwrap().now();
+        let upload = created.0;
+        let now = harness.cluster.world().wall(TestCluster::id(2)).unwrap().now();
         let named =
             upload.as_bytes().iter().take(6).fold(0, |named, byte| named << 8 | u64::from(*byte));
         assert!(named <= now.0 + 1_000, "{named} at {now:?}");
@@ -236,37 +241,47 @@ fn a_node_whose_clock_is_far_ahead_names_uploads_by_the_others_and_takes_no_part
         let part = ahead.uploads().put_part(&bucket, &key("k"), upload, 1, &mut body).await;
         assert!(part.is_err_and(|error| error.to_string().contains("CLOCK_SKEW")));
         let mut body = ReadyBody::new("part");
-        lab.catalog(2).uploads().put_part(&bucket, &key("k"), upload, 1, &mut body).await.unwrap();
+        harness
+            .catalog(2)
+            .uploads()
+            .put_part(&bucket, &key("k"), upload, 1, &mut body)
+            .await
+            .unwrap();
     });
 }
 
 #[test]
-fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
-    with_bucket(7, 3, |lab| async move {
-        let versioned =
-            lab.catalog(2).directory().set_versioning(&lab.bucket, Versioning::Enabled).await;
-        let lab = Lab { bucket: versioned.unwrap(), ..lab };
-        let (bucket, once_ahead, right) = (&lab.bucket, lab.catalog(1), lab.catalog(2));
-        let clock = lab.cluster.world().wall(Lab::id(1)).unwrap();
+fn version_keeps_parts_uploaded_through_a_previously_skewed_node() {
+    with_bucket(7, 3, |harness| async move {
+        let versioned = harness
+            .catalog(2)
+            .directory()
+            .set_versioning(&harness.bucket, Versioning::Enabled)
+            .await;
+        let harness = TestCluster { bucket: versioned.unwrap(), ..harness };
+        let (bucket, once_ahead, correct) =
+            (&harness.bucket, harness.catalog(1), harness.catalog(2));
+        let clock = harness.cluster.world().wall(TestCluster::id(1)).unwrap();
         clock.jump(3 * HOUR_MILLIS);
         // This request generates a timestamp while the clock is ahead.
         drop(once_ahead.uploads().create(bucket, key("other"), NewObject::default()).await);
         clock.set_right();
-        lab.until(Duration::from_secs(60)).await;
+        harness.sleep_until(Duration::from_secs(60)).await;
 
         let (upload, _) =
-            right.uploads().create(bucket, key("k"), NewObject::default()).await.unwrap();
+            correct.uploads().create(bucket, key("k"), NewObject::default()).await.unwrap();
         let mut body = ReadyBody::new(vec![7; 30_000]);
         let part =
             once_ahead.uploads().put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
         let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-        let made = right.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
-        lab.put("k", NewObject::default()).await;
+        let completed =
+            correct.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
+        harness.put("k", NewObject::default()).await;
         // Replicas advance their fence with a lag of one hour. After this wait, all timestamps are
         // below the fence and unreferenced extents have been freed.
-        lab.until(Duration::from_secs(5 * 3_600)).await;
+        harness.sleep_until(Duration::from_secs(5 * 3_600)).await;
 
-        let first = right.get_object(bucket, &key("k"), made.head.version).await.unwrap();
+        let first = correct.get_object(bucket, &key("k"), completed.head.version).await.unwrap();
         let pieces: Vec<_> = first.read(0..first.head.size).collect().await;
         let size: usize = pieces.into_iter().map(|piece| piece.unwrap().len()).sum();
         assert_eq!(size, 30_000);
@@ -274,57 +289,57 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
 }
 
 #[test]
-fn shards_without_a_quorum_keep_no_others_from_being_looked_through() {
-    with_bucket(4, 5, |lab| async move {
-        lab.put_all().await;
-        lab.set_rules(expiring(Expiration::Date(UnixMillis(0)))).await;
-        lab.until(Duration::from_secs(FIRST_LOOK - 50)).await;
+fn unavailable_shards_do_not_block_the_scan_of_other_shards() {
+    with_bucket(4, 5, |harness| async move {
+        harness.put_all().await;
+        harness.set_rules(expiring(Expiration::Date(UnixMillis(0)))).await;
+        harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS - 50)).await;
 
-        lab.cluster.crash(Lab::id(4));
-        lab.cluster.crash(Lab::id(5));
+        harness.cluster.crash(TestCluster::id(4));
+        harness.cluster.crash(TestCluster::id(5));
 
         // Stops before the next scan.
-        lab.until(Duration::from_secs(FIRST_LOOK + 500)).await;
-        let (mut gone, mut unknown) = (0, 0);
+        harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS + 500)).await;
+        let (mut expired, mut unknown) = (0, 0);
         for number in 0..KEYS {
             let name = format!("{number:02}");
-            match lab.catalog(2).head_object(&lab.bucket, &key(&name), None).await {
-                Err(CatalogError::NoSuchKey) => gone += 1,
+            match harness.catalog(2).head_object(&harness.bucket, &key(&name), None).await {
+                Err(CatalogError::NoSuchKey) => expired += 1,
                 Err(CatalogError::Unavailable { .. }) => unknown += 1,
                 other => panic!("{name} should have expired or be unavailable: {other:?}"),
             }
         }
-        assert!(gone > 0 && unknown > 0, "expired: {gone}, unavailable: {unknown}");
+        assert!(expired > 0 && unknown > 0, "expired: {expired}, unavailable: {unknown}");
     });
 }
 
 #[test]
-fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
-    with_bucket(5, 3, |lab| async move {
-        lab.set_rules(vec![LifecycleRule { abort_uploads: Some(1), ..rule() }]).await;
-        let catalog = lab.catalog(2);
-        let mut begun = Vec::new();
+fn removed_rule_does_not_abort_uploads_on_later_pages() {
+    with_bucket(5, 3, |harness| async move {
+        harness.set_rules(vec![LifecycleRule { abort_uploads: Some(1), ..rule() }]).await;
+        let catalog = harness.catalog(2);
+        let mut created = Vec::new();
         // A page holds 1,000 uploads.
         for hundred in 0..11 {
             let begin = |number| {
                 let name = format!("{hundred:02}-{number:02}");
-                let (catalog, bucket) = (catalog.clone(), Arc::clone(&lab.bucket));
+                let (catalog, bucket) = (catalog.clone(), Arc::clone(&harness.bucket));
                 async move { catalog.uploads().create(&bucket, key(&name), NewObject::default()).await }
             };
             let some = join_all((0..100).map(begin)).await;
-            begun.extend(some.into_iter().map(|begun| begun.unwrap().0));
+            created.extend(some.into_iter().map(|created| created.unwrap().0));
         }
         // Waits for the first scan after the uploads have expired.
-        lab.until(DAY + Duration::from_secs(FIRST_LOOK - 5)).await;
-        while catalog.uploads().get(&lab.bucket, &key("00-00"), begun[0]).await.is_ok() {
-            lab.cluster.world().time().sleep(Duration::from_millis(10)).await;
+        harness.sleep_until(DAY + Duration::from_secs(FIRST_SCAN_SECONDS - 5)).await;
+        while catalog.uploads().get(&harness.bucket, &key("00-00"), created[0]).await.is_ok() {
+            harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
         }
 
-        lab.set_rules(Vec::new()).await;
+        harness.set_rules(Vec::new()).await;
 
-        lab.until(DAY + Duration::from_secs(FIRST_LOOK + 300)).await;
-        let request = ListUploads { max: begun.len(), ..ListUploads::default() };
-        let left = catalog.uploads().list(&lab.bucket, &request).await.unwrap().uploads;
+        harness.sleep_until(DAY + Duration::from_secs(FIRST_SCAN_SECONDS + 300)).await;
+        let request = ListUploads { max: created.len(), ..ListUploads::default() };
+        let left = catalog.uploads().list(&harness.bucket, &request).await.unwrap().uploads;
         assert_eq!(left.len(), 100);
     });
 }
@@ -333,7 +348,7 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
 const LARGE: usize = 3 << 20;
 
 /// Returns a rule that immediately transitions all non-empty objects.
-fn moving() -> Vec<LifecycleRule> {
+fn transition_rules() -> Vec<LifecycleRule> {
     let to = |class| vec![Transition { after: TransitionTime::Days(0), class }];
     let filter = LifecycleFilter { larger_than: Some(0), ..LifecycleFilter::default() };
     vec![LifecycleRule { transitions: to(StorageClass::GlacierIr), filter, ..rule() }]
@@ -343,7 +358,7 @@ fn large() -> Vec<u8> {
     (0..LARGE).map(|at| u8::try_from(at % 251).unwrap()).collect()
 }
 
-impl Lab {
+impl TestCluster {
     async fn put_large(&self) -> ObjectRecord {
         let (catalog, mut body) = (self.catalog(2), ReadyBody::new(large()));
         let (new, always) = (NewObject::default(), WriteCondition::Always);
@@ -362,58 +377,61 @@ impl Lab {
 }
 
 #[test]
-fn cold_objects_move_though_a_node_crashes_and_can_be_read_at_every_moment() {
-    with_bucket(9, 6, |lab| async move {
-        lab.put_all().await;
-        let modified = lab.put_large().await.modified;
-        lab.set_rules(moving()).await;
-        lab.until(Duration::from_secs(FIRST_LOOK)).await;
-        lab.cluster.crash(Lab::id(1));
-        lab.until(Duration::from_secs(FIRST_LOOK + 60)).await;
-        lab.cluster.start(Lab::id(1));
+fn objects_transition_and_stay_readable_despite_a_crash() {
+    with_bucket(9, 6, |harness| async move {
+        harness.put_all().await;
+        let modified = harness.put_large().await.modified;
+        harness.set_rules(transition_rules()).await;
+        harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS)).await;
+        harness.cluster.crash(TestCluster::id(1));
+        harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS + 60)).await;
+        harness.cluster.start(TestCluster::id(1));
 
-        for look in 0..5 {
-            lab.until(Duration::from_secs(FIRST_LOOK + 100 + look * 800)).await;
-            assert_eq!(lab.read_large(None).await.modified, modified);
+        for scan in 0..5 {
+            harness.sleep_until(Duration::from_secs(FIRST_SCAN_SECONDS + 100 + scan * 800)).await;
+            assert_eq!(harness.read_large(None).await.modified, modified);
         }
         for name in (0..KEYS).map(|number| format!("{number:02}")).chain(["large".to_owned()]) {
-            let (head, _) =
-                lab.catalog(2).head_object(&lab.bucket, &key(&name), None).await.unwrap();
-            assert_eq!(head.class, StorageClass::GlacierIr, "{name}");
+            let (record, _) =
+                harness.catalog(2).head_object(&harness.bucket, &key(&name), None).await.unwrap();
+            assert_eq!(record.class, StorageClass::GlacierIr, "{name}");
         }
     });
 }
 
 #[test]
-fn an_old_version_keeps_bytes_that_were_stored_anew_long_after_it_was_written() {
-    with_bucket(11, 6, |lab| async move {
-        let versioned =
-            lab.catalog(2).directory().set_versioning(&lab.bucket, Versioning::Enabled).await;
-        let lab = Lab { bucket: versioned.unwrap(), ..lab };
-        let version = lab.put_large().await.version;
-        lab.until(Duration::from_secs(3 * 3_600)).await;
-        lab.set_rules(moving()).await;
-        while lab.read_large(version).await.class == StorageClass::Standard {
-            lab.cluster.world().time().sleep(Duration::from_secs(10)).await;
+fn noncurrent_version_keeps_data_rewritten_by_a_late_transition() {
+    with_bucket(11, 6, |harness| async move {
+        let versioned = harness
+            .catalog(2)
+            .directory()
+            .set_versioning(&harness.bucket, Versioning::Enabled)
+            .await;
+        let harness = TestCluster { bucket: versioned.unwrap(), ..harness };
+        let version = harness.put_large().await.version;
+        harness.sleep_until(Duration::from_secs(3 * 3_600)).await;
+        harness.set_rules(transition_rules()).await;
+        while harness.read_large(version).await.class == StorageClass::Standard {
+            harness.cluster.world().time().sleep(Duration::from_secs(10)).await;
         }
-        lab.put("large", NewObject::default()).await;
+        harness.put("large", NewObject::default()).await;
 
         // The fence advances with a lag of one hour, and unreferenced extents are freed after that.
-        lab.until(Duration::from_secs(9 * 3_600)).await;
-        assert_eq!(lab.read_large(version).await.class, StorageClass::GlacierIr);
+        harness.sleep_until(Duration::from_secs(9 * 3_600)).await;
+        assert_eq!(harness.read_large(version).await.class, StorageClass::GlacierIr);
     });
 }
 
 #[test]
-fn a_full_bucket_takes_no_more_through_any_node_until_something_is_deleted() {
-    with_bucket(10, 3, |lab| async move {
-        lab.put_all().await;
-        let most = KEYS as u64;
-        let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(most) });
-        lab.catalog(2).directory().change_settings(&lab.bucket, quota).await.unwrap();
-        lab.until(Duration::from_secs(60)).await;
+fn quota_rejects_writes_on_all_nodes_until_an_object_is_deleted() {
+    with_bucket(10, 3, |harness| async move {
+        harness.put_all().await;
+        let limit = KEYS as u64;
+        let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(limit) });
+        harness.catalog(2).directory().change_settings(&harness.bucket, quota).await.unwrap();
+        harness.sleep_until(Duration::from_secs(60)).await;
         let put = |node| {
-            let catalog = lab.catalog(node);
+            let catalog = harness.catalog(node);
             let bucket = catalog.directory().bucket("tests").unwrap();
             async move {
                 let mut body = ReadyBody::new("body");
@@ -424,12 +442,14 @@ fn a_full_bucket_takes_no_more_through_any_node_until_something_is_deleted() {
         };
 
         for node in 1..=3 {
-            let refused = put(node).await;
-            assert!(matches!(refused, Err(CatalogError::QuotaExceeded { .. })), "{refused:?}");
+            let rejected = put(node).await;
+            assert!(matches!(rejected, Err(CatalogError::QuotaExceeded { .. })), "{rejected:?}");
         }
-        let gone =
-            lab.catalog(1).delete_object(&lab.bucket, &key("00"), DeletionRequest::default()).await;
-        gone.unwrap();
+        let expired = harness
+            .catalog(1)
+            .delete_object(&harness.bucket, &key("00"), DeletionRequest::default())
+            .await;
+        expired.unwrap();
         put(3).await.unwrap();
         assert!(put(2).await.is_err());
     });

@@ -21,40 +21,40 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const BUCKET: &str = "grown";
 /// The number of replicas. The cluster has one more node, which is a gateway.
-const OWNERS: u8 = 5;
+const REPLICAS: u8 = 5;
 /// The number of maximum-size siblings that one replica accepts.
 const VALUES: u8 = 4;
 
 /// A cluster in which every storage node is a replica of every row.
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
     bucket: Arc<BucketRecord>,
     key: Key,
 }
 
-impl Lab {
+impl TestCluster {
     async fn new(seed: u64) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         let interval = Duration::from_secs(10);
         let repair = RepairSettings { interval, ..RepairSettings::default() };
-        let (nodes, partitions) = (OWNERS + 1, 16);
+        let (nodes, partitions) = (REPLICAS + 1, 16);
         let options =
             ClusterOptions { nodes, gateways: 1, partitions, repair, ..ClusterOptions::default() };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         cluster.init().await.unwrap();
-        let directory = cluster.node(World::node_id(1)).unwrap().directory.clone();
+        let registry = cluster.node(World::node_id(1)).unwrap().directory.clone();
         let (name, owner) = (BUCKET.parse().unwrap(), OwnerId("o".to_owned()));
         let request =
-            CreateBucket { n: Some(OWNERS), ..CreateBucket::new(name, owner, Level::Eventual) };
-        while directory.create_bucket(request.clone()).await.is_err()
-            && directory.bucket(BUCKET).is_none()
+            CreateBucket { n: Some(REPLICAS), ..CreateBucket::new(name, owner, Level::Eventual) };
+        while registry.create_bucket(request.clone()).await.is_err()
+            && registry.bucket(BUCKET).is_none()
         {
             world.time().sleep(Duration::from_secs(1)).await;
         }
         // Waits until all members know the bucket.
         world.time().sleep(Duration::from_secs(5)).await;
-        let bucket = directory.bucket(BUCKET).unwrap();
+        let bucket = registry.bucket(BUCKET).unwrap();
         Self { cluster, bucket, key: Key::new("key").unwrap() }
     }
 
@@ -80,22 +80,23 @@ impl Lab {
     }
 
     /// Returns the distinct states of the row across all replicas.
-    fn copies(&self) -> BTreeSet<Option<Bytes>> {
-        let copy = |number| {
+    fn replica_states(&self) -> BTreeSet<Option<Bytes>> {
+        let row_of = |number| {
             let rows = self.cluster.rows(World::node_id(number));
             rows.into_iter().find(|((family, _), _)| *family == Family::Kv).map(|(_, row)| row)
         };
-        (1..=OWNERS).map(copy).collect()
+        (1..=REPLICAS).map(row_of).collect()
     }
 
-    async fn until_copies_agree(&self) {
+    async fn wait_for_convergence(&self) {
         for _ in 0..180 {
-            if self.copies().len() == 1 {
+            if self.replica_states().len() == 1 {
                 return;
             }
             self.sleep(1).await;
         }
-        let lengths = self.copies().into_iter().map(|copy| copy.map_or(0, |copy| copy.len()));
+        let lengths =
+            self.replica_states().into_iter().map(|row_of| row_of.map_or(0, |row_of| row_of.len()));
         panic!(
             "the replicas did not converge; their row sizes are {:?} bytes",
             lengths.collect::<Vec<_>>()
@@ -105,8 +106,8 @@ impl Lab {
     /// Isolates all replicas, writes the maximum number of siblings to each, and heals the network.
     async fn grow(&self) {
         let world = self.cluster.world();
-        faults::cut_off(world, &world.nodes());
-        for owner in 1..=OWNERS {
+        faults::isolate_nodes(world, &world.nodes());
+        for owner in 1..=REPLICAS {
             for number in 0..VALUES {
                 let value = vec![owner * VALUES + number; 256 << 10].into();
                 self.put(owner, (Level::Eventual, KvBase::Anything), value).await.unwrap();
@@ -121,7 +122,7 @@ impl Lab {
         }
     }
 
-    fn end(self) {
+    fn shut_down(self) {
         let world = Arc::clone(self.cluster.world());
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
@@ -131,26 +132,26 @@ impl Lab {
 }
 
 #[test]
-fn a_key_that_grew_beyond_any_frame_comes_to_all_its_owners_and_can_be_read_and_resolved() {
+fn row_larger_than_a_frame_converges_and_can_be_read_and_resolved() {
     simulate(async {
-        let lab = Lab::new(1).await;
-        lab.grow().await;
+        let harness = TestCluster::new(1).await;
+        harness.grow().await;
 
-        lab.until_copies_agree().await;
+        harness.wait_for_convergence().await;
 
-        let gateway = OWNERS + 1;
-        let read = lab.get(gateway).await.unwrap();
+        let gateway = REPLICAS + 1;
+        let read = harness.get(gateway).await.unwrap();
         let bytes: usize = read.values.iter().map(|value| value.value.len()).sum();
-        assert_eq!(read.values.len(), usize::from(OWNERS * VALUES), "no sibling may be lost");
+        assert_eq!(read.values.len(), usize::from(REPLICAS * VALUES), "no sibling may be lost");
         assert!(bytes > 4 << 20, "the row must exceed the frame size but has only {bytes} bytes");
         let value = || Bytes::from_static(b"resolved");
-        let blind = lab.put(gateway, (Level::Quorum, KvBase::Anything), value()).await;
+        let blind = harness.put(gateway, (Level::Quorum, KvBase::Anything), value()).await;
         assert!(matches!(blind, Err(CatalogError::Refused { .. })), "{blind:?}");
         let seen = KvBase::Seen(read.context.unwrap());
-        lab.put(gateway, (Level::Quorum, seen), value()).await.unwrap();
-        lab.until_copies_agree().await;
-        assert_eq!(lab.get(2).await.unwrap().values.len(), 1);
-        lab.end();
+        harness.put(gateway, (Level::Quorum, seen), value()).await.unwrap();
+        harness.wait_for_convergence().await;
+        assert_eq!(harness.get(2).await.unwrap().values.len(), 1);
+        harness.shut_down();
     })
     .unwrap();
 }

@@ -29,38 +29,43 @@ const PARTITIONS: u32 = 16;
 const SEEDS: std::ops::RangeInclusive<u64> = 43..=47;
 
 /// A set of machines, the first of which initialize a cluster.
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
     levels: [(&'static str, Level); 2],
 }
 
-impl Lab {
-    async fn founded(seed: u64, machines: u8, founders: u8) -> Self {
-        Self::with(seed, ClusterOptions { nodes: machines, ..ClusterOptions::default() }, founders)
-            .await
+impl TestCluster {
+    async fn initialized(seed: u64, machines: u8, initial_members: u8) -> Self {
+        Self::with_options(
+            seed,
+            ClusterOptions { nodes: machines, ..ClusterOptions::default() },
+            initial_members,
+        )
+        .await
     }
 
-    async fn with(seed: u64, options: ClusterOptions, founders: u8) -> Self {
+    async fn with_options(seed: u64, options: ClusterOptions, initial_members: u8) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         let options = ClusterOptions { partitions: PARTITIONS, ..options };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
-        let founding: Vec<NodeId> = (1..=founders).map(World::node_id).collect();
-        founding.iter().for_each(|node| cluster.start(*node));
-        let patience = Duration::from_secs(30);
-        let nodes = cluster.these_up(&founding, patience).await.unwrap();
+        let initial: Vec<NodeId> = (1..=initial_members).map(World::node_id).collect();
+        initial.iter().for_each(|node| cluster.start(*node));
+        let timeout = Duration::from_secs(30);
+        let nodes = cluster.these_up(&initial, timeout).await.unwrap();
         let partitions = PartitionCount::new(PARTITIONS).unwrap();
-        nodes[0].membership.init(nodes.len(), partitions, patience).await.unwrap();
-        let lab = Self { cluster, levels: [("strict", Level::Strict), ("strong", Level::Strong)] };
-        for (name, level) in lab.levels {
+        nodes[0].membership.init(nodes.len(), partitions, timeout).await.unwrap();
+        let harness =
+            Self { cluster, levels: [("strict", Level::Strict), ("strong", Level::Strong)] };
+        for (name, level) in harness.levels {
             let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
-            let directory = lab.node(1).directory.clone();
-            while directory.create_bucket(request.clone()).await.is_err()
-                && directory.bucket(name).is_none()
+            let registry = harness.node(1).directory.clone();
+            while registry.create_bucket(request.clone()).await.is_err()
+                && registry.bucket(name).is_none()
             {
-                lab.sleep(1_000).await;
+                harness.sleep(1_000).await;
             }
         }
-        lab
+        harness
     }
 
     async fn sleep(&self, millis: u64) {
@@ -105,7 +110,7 @@ impl Lab {
         }
     }
 
-    async fn is_there(&self, via: u8, number: u32) {
+    async fn assert_exists(&self, via: u8, number: u32) {
         for (name, _) in self.levels {
             let (catalog, bucket) = (self.node(via).catalog.clone(), self.bucket(via, name).await);
             let mut failures = Vec::new();
@@ -124,9 +129,9 @@ impl Lab {
     }
 
     /// Stages and commits membership changes, and returns the duration of the rebalance in seconds.
-    async fn change(&self, via: u8, wishes: Vec<StagedChange>) -> u64 {
+    async fn change(&self, via: u8, changes: Vec<StagedChange>) -> u64 {
         let topology = self.node(via).topology.clone();
-        let request = StageRequest { wishes };
+        let request = StageRequest { wishes: changes };
         for attempt in 0.. {
             match topology.stage(&request).await {
                 Ok(_) => break,
@@ -151,7 +156,7 @@ impl Lab {
     }
 
     /// Returns the number of object records on a machine.
-    fn heads(&self, number: u8) -> usize {
+    fn record_count(&self, number: u8) -> usize {
         self.rows_in(number, Family::Objects)
     }
 
@@ -160,7 +165,7 @@ impl Lab {
         rows.keys().filter(|(family, _)| *family == table).count()
     }
 
-    fn end(self) {
+    fn shut_down(self) {
         let world = Arc::clone(self.cluster.world());
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
@@ -183,29 +188,29 @@ fn id(number: u8) -> String {
 }
 
 #[test]
-fn a_fourth_node_takes_its_share() {
+fn added_node_receives_its_share_of_partitions() {
     simulate(async {
-        let lab = Lab::founded(1, 4, 3).await;
+        let harness = TestCluster::initialized(1, 4, 3).await;
         for number in 0..40 {
-            lab.put(1, number).await;
+            harness.put(1, number).await;
         }
-        lab.start(4).await;
+        harness.start(4).await;
 
-        let seconds = lab.change(1, vec![StagedChange::Add { node: id(4) }]).await;
+        let seconds = harness.change(1, vec![StagedChange::Add { node: id(4) }]).await;
 
         assert!(seconds < 60, "{seconds} s");
-        assert_eq!(lab.members(4).len(), 4);
+        assert_eq!(harness.members(4).len(), 4);
         for number in 0..40 {
-            lab.is_there(4, number).await;
-            lab.is_there(1, number).await;
+            harness.assert_exists(4, number).await;
+            harness.assert_exists(1, number).await;
         }
-        let layout = lab.node(4).topology.layout().unwrap();
+        let layout = harness.node(4).topology.layout().unwrap();
         let owned = (0..PARTITIONS).filter(|partition| {
             layout.preference_list(Partition(*partition)).owners(3).contains(&World::node_id(4))
         });
         assert!(owned.count() >= 8);
-        assert!(lab.heads(4) > 20, "{}", lab.heads(4));
-        lab.end();
+        assert!(harness.record_count(4) > 20, "{}", harness.record_count(4));
+        harness.shut_down();
     })
     .unwrap();
 }
@@ -213,82 +218,90 @@ fn a_fourth_node_takes_its_share() {
 #[test]
 fn a_cluster_of_one_grows_to_three() {
     simulate(async {
-        let lab = Lab::founded(2, 3, 1).await;
+        let harness = TestCluster::initialized(2, 3, 1).await;
         for number in 0..20 {
-            lab.put(1, number).await;
+            harness.put(1, number).await;
         }
-        lab.start(2).await;
-        lab.change(1, vec![StagedChange::Add { node: id(2) }]).await;
-        lab.put(2, 20).await;
-        lab.start(3).await;
-        lab.change(1, vec![StagedChange::Add { node: id(3) }]).await;
-        lab.put(3, 21).await;
+        harness.start(2).await;
+        harness.change(1, vec![StagedChange::Add { node: id(2) }]).await;
+        harness.put(2, 20).await;
+        harness.start(3).await;
+        harness.change(1, vec![StagedChange::Add { node: id(3) }]).await;
+        harness.put(3, 21).await;
 
-        lab.cluster.crash(World::node_id(1));
+        harness.cluster.crash(World::node_id(1));
 
         for number in 0..22 {
-            lab.is_there(3, number).await;
+            harness.assert_exists(3, number).await;
         }
-        lab.end();
+        harness.shut_down();
     })
     .unwrap();
 }
 
 #[test]
-fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
+fn rebalance_waits_until_the_joining_replica_has_all_extents() {
     simulate(async {
         // With this rate limit, fetching extents takes longer than copying the rows.
         let upkeep = BlobRepairSettings {
             fetch_rate: Some(ByteCount::kib(4)),
             ..BlobRepairSettings::default()
         };
-        let lab = Lab::with(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1).await;
+        let harness =
+            TestCluster::with_options(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1)
+                .await;
         for number in 0..40 {
-            lab.put(1, number).await;
+            harness.put(1, number).await;
         }
-        lab.start(2).await;
+        harness.start(2).await;
         for number in [1, 2] {
-            lab.node(number).membership.gossip().publish("traffic", ["0"; 21].join(" "));
+            harness.node(number).membership.gossip().publish("traffic", ["0"; 21].join(" "));
         }
 
-        let seconds = lab.change(1, vec![StagedChange::Add { node: id(2) }]).await;
+        let seconds = harness.change(1, vec![StagedChange::Add { node: id(2) }]).await;
 
         assert!(
             seconds > 20,
             "the rebalance took {seconds} s, but the rate limit must also apply without client \
              traffic"
         );
-        let extents = |number| lab.rows_in(number, Family::Extents);
+        let extents = |number| harness.rows_in(number, Family::Extents);
         assert!(extents(1) > 0);
-        assert_eq!((extents(2), lab.rows_in(2, Family::Fetches)), (extents(1), 0));
-        lab.end();
+        assert_eq!((extents(2), harness.rows_in(2, Family::Fetches)), (extents(1), 0));
+        harness.shut_down();
     })
     .unwrap();
 }
 
 #[test]
-fn a_newcomer_whose_plan_is_cancelled_while_it_copies_keeps_nothing() {
+fn joining_replica_drops_its_data_when_the_rebalance_is_cancelled() {
     for cancelled_after in (0..2_400).step_by(300) {
         simulate(async {
-            let lab = Lab::founded(6, 2, 1).await;
+            let harness = TestCluster::initialized(6, 2, 1).await;
             for number in 0..10 {
-                lab.put(1, number).await;
+                harness.put(1, number).await;
             }
-            lab.start(2).await;
-            let (network, topology) = (lab.cluster.world().network(), lab.node(1).topology.clone());
+            harness.start(2).await;
+            let (network, topology) =
+                (harness.cluster.world().network(), harness.node(1).topology.clone());
             let slow = network.usual_quality().slow(Duration::from_millis(100));
             network.set_quality(World::node_id(2), World::node_id(1), slow);
             let request = StageRequest { wishes: vec![StagedChange::Add { node: id(2) }] };
             topology.stage(&request).await.unwrap();
             topology.commit(DangerPolicy::Accepted).await.unwrap();
 
-            lab.sleep(cancelled_after).await;
+            harness.sleep(cancelled_after).await;
             topology.cancel().await.unwrap();
 
-            lab.cluster.settle(Duration::from_secs(300)).await.unwrap();
-            let kept = [Family::Objects, Family::Extents].map(|table| lab.rows_in(2, table));
-            assert_eq!((lab.members(1).len(), kept), (1, [0, 0]), "after {cancelled_after} ms");
-            lab.end();
+            harness.cluster.settle(Duration::from_secs(300)).await.unwrap();
+            let remaining =
+                [Family::Objects, Family::Extents].map(|table| harness.rows_in(2, table));
+            assert_eq!(
+                (harness.members(1).len(), remaining),
+                (1, [0, 0]),
+                "after {cancelled_after} ms"
+            );
+            harness.shut_down();
         })
         .unwrap();
     }
@@ -297,54 +310,54 @@ fn a_newcomer_whose_plan_is_cancelled_while_it_copies_keeps_nothing() {
 #[test]
 fn a_killed_node_is_replaced() {
     simulate(async {
-        let lab = Lab::founded(3, 4, 3).await;
+        let harness = TestCluster::initialized(3, 4, 3).await;
         for number in 0..40 {
-            lab.put(1, number).await;
+            harness.put(1, number).await;
         }
-        lab.cluster.crash(World::node_id(2));
-        lab.start(4).await;
-        lab.sleep(20_000).await;
+        harness.cluster.crash(World::node_id(2));
+        harness.start(4).await;
+        harness.sleep(20_000).await;
 
-        lab.change(1, vec![StagedChange::Replace { node: id(2), by: id(4) }]).await;
-        lab.cluster.crash(World::node_id(1));
+        harness.change(1, vec![StagedChange::Replace { node: id(2), by: id(4) }]).await;
+        harness.cluster.crash(World::node_id(1));
 
-        assert_eq!(lab.members(4), [1, 3, 4].map(World::node_id).into());
+        assert_eq!(harness.members(4), [1, 3, 4].map(World::node_id).into());
         for number in 0..40 {
-            lab.is_there(4, number).await;
+            harness.assert_exists(4, number).await;
         }
-        lab.put(4, 40).await;
-        lab.end();
+        harness.put(4, 40).await;
+        harness.shut_down();
     })
     .unwrap();
 }
 
 #[test]
-fn founders_leave_and_others_go_on() {
+fn cluster_survives_removal_of_all_initial_members() {
     simulate(async {
-        let lab = Lab::founded(4, 6, 3).await;
+        let harness = TestCluster::initialized(4, 6, 3).await;
         for number in 0..40 {
-            lab.put(1, number).await;
+            harness.put(1, number).await;
         }
         for number in 4..=6 {
-            lab.start(number).await;
+            harness.start(number).await;
         }
         let all = (4..=6).map(|number| StagedChange::Add { node: id(number) });
-        lab.change(1, all.collect()).await;
-        lab.put(5, 40).await;
+        harness.change(1, all.collect()).await;
+        harness.put(5, 40).await;
 
-        let founders = (1..=3).map(|number| StagedChange::Remove { node: id(number) });
-        lab.change(4, founders.collect()).await;
+        let initial_members = (1..=3).map(|number| StagedChange::Remove { node: id(number) });
+        harness.change(4, initial_members.collect()).await;
         for number in 1..=3 {
-            assert_eq!(lab.heads(number), 0, "rows on {number}");
-            lab.cluster.crash(World::node_id(number));
+            assert_eq!(harness.record_count(number), 0, "rows on {number}");
+            harness.cluster.crash(World::node_id(number));
         }
 
-        assert_eq!(lab.members(4), [4, 5, 6].map(World::node_id).into());
+        assert_eq!(harness.members(4), [4, 5, 6].map(World::node_id).into());
         for number in 0..41 {
-            lab.is_there(4, number).await;
+            harness.assert_exists(4, number).await;
         }
-        lab.put(6, 41).await;
-        lab.end();
+        harness.put(6, 41).await;
+        harness.shut_down();
     })
     .unwrap();
 }
@@ -353,16 +366,16 @@ fn founders_leave_and_others_go_on() {
 const STACK_BYTES: usize = 16 << 20;
 
 #[test]
-fn members_change_while_everything_fails_that_may() {
+fn membership_changes_are_safe_under_faults() {
     let run_all = || {
         let options = RunOptions { span: Duration::from_secs(20), text: TextLog::Off };
         for seed in SEEDS {
             let report = find("members").unwrap().run_seed(Seed(seed), options).unwrap();
-            let again = format!(
+            let command = format!(
                 "to reproduce: quorate-simulation --scenario members --seed {seed} --seconds \
                      20"
             );
-            assert!(report.violations.is_empty(), "{again}\n{}", report.violations.join("\n"));
+            assert!(report.violations.is_empty(), "{command}\n{}", report.violations.join("\n"));
         }
     };
     let runs = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run_all);

@@ -26,13 +26,13 @@ const REFUSE: ServiceId = ServiceId(3);
 const PANIC: ServiceId = ServiceId(4);
 
 /// A handler that counts requests. The `SLOW` service takes 500 ms.
-struct Counter {
+struct CountingHandler {
     clock: Arc<SimClock>,
     calls: Arc<AtomicU64>,
 }
 
 #[async_trait]
-impl Handler for Counter {
+impl Handler for CountingHandler {
     async fn call(
         &self,
         _context: RequestContext,
@@ -85,13 +85,13 @@ impl Pair {
         Self { world, one, other, calls }
     }
 
-    async fn call(&self, service: ServiceId, patience: Duration) -> Result<Message, PeerError> {
+    async fn call(&self, service: ServiceId, timeout: Duration) -> Result<Message, PeerError> {
         let request = Message { body: Bytes::from_static(b"hello"), attachment: Bytes::new() };
-        self.one.transport.call(self.other.node, service, request, self.deadline(patience)).await
+        self.one.transport.call(self.other.node, service, request, self.deadline(timeout)).await
     }
 
-    fn deadline(&self, patience: Duration) -> Monotonic {
-        self.one.clock.monotonic() + patience
+    fn deadline(&self, timeout: Duration) -> Monotonic {
+        self.one.clock.monotonic() + timeout
     }
 
     fn calls(&self) -> u64 {
@@ -113,7 +113,7 @@ fn boot(world: &Arc<World>, node: NodeId, calls: &Arc<AtomicU64>) -> SimNode {
     for (peer, address) in world.network().addresses() {
         sim.transport.learn(peer, address);
     }
-    let counter = Counter { clock: Arc::clone(&sim.clock), calls: Arc::clone(calls) };
+    let counter = CountingHandler { clock: Arc::clone(&sim.clock), calls: Arc::clone(calls) };
     sim.transport.serve(Arc::new(counter));
     sim
 }
@@ -121,13 +121,13 @@ fn boot(world: &Arc<World>, node: NodeId, calls: &Arc<AtomicU64>) -> SimNode {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn an_answer_comes_back_with_the_same_bytes_after_a_round_trip() {
+fn echo_returns_the_same_bytes_after_a_round_trip() {
     simulate(async {
         let pair = Pair::new();
 
-        let answer = pair.call(ECHO, SECOND).await.unwrap();
+        let response = pair.call(ECHO, SECOND).await.unwrap();
 
-        assert_eq!(&answer.body[..], b"hello");
+        assert_eq!(&response.body[..], b"hello");
         let elapsed = pair.world.time().elapsed();
         assert!((4..=25).contains(&elapsed.as_millis()), "{elapsed:?}");
         assert!(pair.one.transport.round_trip(pair.other.node).is_some());
@@ -136,7 +136,7 @@ fn an_answer_comes_back_with_the_same_bytes_after_a_round_trip() {
 }
 
 #[test]
-fn a_cut_before_the_first_connection_is_unreachable_and_nothing_arrives() {
+fn partition_before_connecting_is_unreachable_and_delivers_nothing() {
     simulate(async {
         let pair = Pair::new();
         pair.world.network().cut(pair.one.node, pair.other.node);
@@ -152,7 +152,7 @@ fn a_cut_before_the_first_connection_is_unreachable_and_nothing_arrives() {
 }
 
 #[test]
-fn a_cut_under_an_open_connection_is_silence_and_then_loss() {
+fn partition_of_an_open_connection_times_out_and_then_loses_it() {
     simulate(async {
         let pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -171,7 +171,7 @@ fn a_cut_under_an_open_connection_is_silence_and_then_loss() {
 }
 
 #[test]
-fn a_short_cut_only_delays() {
+fn short_partition_only_delays_a_request() {
     simulate(async {
         let pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -181,16 +181,16 @@ fn a_short_cut_only_delays() {
             pair.world.network().heal(pair.one.node, pair.other.node);
         };
 
-        let (answer, ()) = futures_util::future::join(pair.call(ECHO, 5 * SECOND), healed).await;
+        let (response, ()) = futures_util::future::join(pair.call(ECHO, 5 * SECOND), healed).await;
 
-        assert!(answer.is_ok());
+        assert!(response.is_ok());
         assert!(pair.world.time().elapsed() >= Duration::from_millis(500));
     })
     .unwrap();
 }
 
 #[test]
-fn a_one_way_cut_of_the_answers_leaves_the_request_done_and_unanswered() {
+fn one_way_partition_drops_the_response_of_a_handled_request() {
     simulate(async {
         let pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -206,7 +206,7 @@ fn a_one_way_cut_of_the_answers_leaves_the_request_done_and_unanswered() {
 }
 
 #[test]
-fn a_crash_loses_calls_in_flight_and_a_restart_is_a_new_connection() {
+fn crash_loses_in_flight_calls_and_restart_allows_reconnecting() {
     simulate(async {
         let mut pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -218,11 +218,11 @@ fn a_crash_loses_calls_in_flight_and_a_restart_is_a_new_connection() {
         let gone = pair.call(ECHO, SECOND).await.unwrap_err();
         pair.other = boot(&pair.world, pair.other.node, &pair.calls);
 
-        let answer = pair.call(ECHO, SECOND).await;
+        let response = pair.call(ECHO, SECOND).await;
 
         assert!(matches!(lost, Err(PeerError::Lost { .. })), "{lost:?}");
         assert!(matches!(gone, PeerError::Unreachable { .. }), "{gone}");
-        assert!(answer.is_ok());
+        assert!(response.is_ok());
         assert_eq!(pair.calls(), 2);
     })
     .unwrap();
@@ -260,7 +260,7 @@ fn a_request_over_a_connection_to_an_earlier_boot_is_lost_and_not_handled() {
 }
 
 #[test]
-fn an_orderly_stop_is_noticed_at_once() {
+fn graceful_stop_is_detected_immediately() {
     simulate(async {
         let pair = Pair::new();
         let stop = async {
@@ -277,7 +277,7 @@ fn an_orderly_stop_is_noticed_at_once() {
 }
 
 #[test]
-fn a_slow_link_makes_a_call_miss_its_deadline_and_the_peer_still_does_it() {
+fn call_that_times_out_on_a_slow_link_is_still_handled() {
     simulate(async {
         let pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -310,7 +310,7 @@ fn a_deadline_that_has_passed_sends_nothing() {
 }
 
 #[test]
-fn a_reset_loses_what_is_in_flight_and_the_next_call_dials_again() {
+fn reset_loses_in_flight_calls_and_the_next_call_redials() {
     simulate(async {
         let pair = Pair::new();
         pair.call(ECHO, SECOND).await.unwrap();
@@ -328,14 +328,14 @@ fn a_reset_loses_what_is_in_flight_and_the_next_call_dials_again() {
 }
 
 #[test]
-fn refusals_and_panics_of_a_handler_are_told_apart() {
+fn handler_rejection_and_panic_return_different_errors() {
     simulate(async {
         let pair = Pair::new();
 
-        let refused = pair.call(REFUSE, SECOND).await.unwrap_err();
+        let rejected = pair.call(REFUSE, SECOND).await.unwrap_err();
         let failed = pair.call(PANIC, SECOND).await.unwrap_err();
 
-        assert!(matches!(refused, PeerError::Refused { .. }), "{refused}");
+        assert!(matches!(rejected, PeerError::Refused { .. }), "{rejected}");
         assert!(matches!(failed, PeerError::Failed { .. }), "{failed}");
         assert_eq!(pair.world.panics(), ["peer request: planted"]);
     })
@@ -374,12 +374,12 @@ fn a_peer_that_was_dialled_calls_back_over_the_same_connection() {
         let other = world.boot(nodes[1]).unwrap();
         let deadline = one.clock.monotonic() + 5 * SECOND;
         let request = || Message::from(b"hello".to_vec());
-        let refused = one.transport.call(other.node, ECHO, request(), deadline).await;
+        let rejected = one.transport.call(other.node, ECHO, request(), deadline).await;
 
         let back = other.transport.call(one.node, ECHO, request(), deadline).await;
         let own = other.transport.call(other.node, ECHO, request(), deadline).await;
 
-        assert!(matches!(refused, Err(PeerError::Refused { .. })), "{refused:?}");
+        assert!(matches!(rejected, Err(PeerError::Refused { .. })), "{rejected:?}");
         assert!(back.is_ok());
         assert!(matches!(own, Err(PeerError::Unreachable { .. })), "{own:?}");
     })
@@ -387,7 +387,7 @@ fn a_peer_that_was_dialled_calls_back_over_the_same_connection() {
 }
 
 #[test]
-fn a_failed_dial_is_not_repeated_at_once() {
+fn failed_dial_backs_off() {
     simulate(async {
         let pair = Pair::new();
         pair.world.crash(pair.other.node);
@@ -406,7 +406,7 @@ fn a_failed_dial_is_not_repeated_at_once() {
 }
 
 #[test]
-fn a_bulk_transfer_arrives_whole_and_in_order() {
+fn bulk_transfer_arrives_complete_and_in_order() {
     simulate(async {
         let pair = Pair::new();
         let mut stream = pair.open().await;
@@ -435,7 +435,7 @@ fn a_bulk_transfer_arrives_whole_and_in_order() {
 }
 
 #[test]
-fn a_transfer_that_is_dropped_without_a_finish_is_broken_off_and_not_finished() {
+fn dropping_an_unfinished_transfer_aborts_it() {
     simulate(async {
         let pair = Pair::new();
         let BulkStream { mut sender, mut receiver } = pair.open().await;
@@ -453,7 +453,7 @@ fn a_transfer_that_is_dropped_without_a_finish_is_broken_off_and_not_finished() 
 }
 
 #[test]
-fn a_handler_that_fails_breaks_the_transfer_off_both_ways() {
+fn handler_failure_aborts_the_transfer_in_both_directions() {
     simulate(async {
         let pair = Pair::new();
         let BulkStream { mut sender, mut receiver } = pair.open().await;
@@ -496,7 +496,7 @@ fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
         // direction.
         let BulkStream { mut sender, receiver } = pair.open().await;
         let mut sent = 0;
-        let pour = async {
+        let flood = async {
             loop {
                 sender.send(Bytes::from_static(b"piece")).await.unwrap();
                 sent += 1;
@@ -504,7 +504,7 @@ fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
         };
 
         let deadline = pair.deadline(10 * SECOND);
-        let end: Option<()> = quorate::env::timeout_at(&*pair.one.clock, deadline, pour).await;
+        let end: Option<()> = quorate::env::timeout_at(&*pair.one.clock, deadline, flood).await;
 
         assert!(end.is_none());
         assert!(sent < 40, "the transfer accepted {sent} pieces");
@@ -516,7 +516,7 @@ fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
 #[derive(Default)]
 struct Facts {
     out: u64,
-    heard: AtomicU64,
+    received: AtomicU64,
 }
 
 impl FrameMetadata for Facts {
@@ -525,12 +525,12 @@ impl FrameMetadata for Facts {
     }
 
     fn incoming(&self, _peer: NodeId, _layout_version: u64, hybrid_time: u64) {
-        self.heard.fetch_max(hybrid_time, Ordering::Relaxed);
+        self.received.fetch_max(hybrid_time, Ordering::Relaxed);
     }
 }
 
 #[test]
-fn link_facts_ride_on_requests_and_answers() {
+fn link_facts_are_sent_with_requests_and_responses() {
     simulate(async {
         let pair = Pair::new();
         let ours = Arc::new(Facts { out: 100, ..Facts::default() });
@@ -540,8 +540,8 @@ fn link_facts_ride_on_requests_and_answers() {
 
         pair.call(ECHO, SECOND).await.unwrap();
 
-        assert_eq!(theirs.heard.load(Ordering::Relaxed), 100);
-        assert_eq!(ours.heard.load(Ordering::Relaxed), 200);
+        assert_eq!(theirs.received.load(Ordering::Relaxed), 100);
+        assert_eq!(ours.received.load(Ordering::Relaxed), 200);
     })
     .unwrap();
 }
@@ -574,7 +574,7 @@ fn gossip_spreads_facts_and_shows_a_crash_after_two_seconds() {
 }
 
 #[test]
-fn a_node_that_is_cut_off_shows_as_down_and_returns_after_healing() {
+fn partitioned_node_is_down_until_the_partition_heals() {
     simulate(async {
         let pair = Pair::new();
         let (one, other) = (pair.one.node, pair.other.node);

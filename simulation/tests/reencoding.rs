@@ -18,7 +18,7 @@ use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{ByteCount, Key};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
-use quorate_simulation::coverage::Armed;
+use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
@@ -28,7 +28,7 @@ const LEVELS: [Level; 3] = [Level::Strong, Level::Strict, Level::Eventual];
 const CRASH_POINT: &str = "body re-encoded, record not changed";
 
 /// A cluster whose first node never crashes, and the last acknowledged content of each object.
-struct Lab {
+struct TestCluster {
     cluster: Arc<Cluster>,
     expected: BTreeMap<(Level, u32), Option<Bytes>>,
 }
@@ -42,7 +42,7 @@ fn content(number: u32, generation: u32) -> Bytes {
     Bytes::from(format!("{number:04}{generation:04}").repeat(70_000))
 }
 
-impl Lab {
+impl TestCluster {
     async fn start(seed: u64) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
         // The rate limit leaves several seconds between copying an extent and updating its record.
@@ -53,19 +53,19 @@ impl Lab {
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         (1..=NODES).for_each(|number| cluster.start(World::node_id(number)));
         cluster.init().await.unwrap();
-        let lab = Self { cluster, expected: BTreeMap::new() };
+        let harness = Self { cluster, expected: BTreeMap::new() };
         for level in LEVELS {
             let name = level.to_string();
             let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
-            let directory = lab.node().directory.clone();
-            while directory.create_bucket(request.clone()).await.is_err()
-                && directory.bucket(&name).is_none()
+            let registry = harness.node().directory.clone();
+            while registry.create_bucket(request.clone()).await.is_err()
+                && registry.bucket(&name).is_none()
             {
-                lab.sleep(1_000).await;
+                harness.sleep(1_000).await;
             }
         }
-        lab.sleep(10_000).await;
-        lab
+        harness.sleep(10_000).await;
+        harness
     }
 
     fn node(&self) -> Arc<Node> {
@@ -122,10 +122,10 @@ impl Lab {
 
     async fn codes(&self, level: Level, number: u32) -> Vec<Option<String>> {
         let body = self.node().catalog.kept_body(&self.bucket(level), &key(number)).await.unwrap();
-        body.extents.iter().map(|kept| kept.extent.code.map(|code| code.to_string())).collect()
+        body.extents.iter().map(|stored| stored.extent.code.map(|code| code.to_string())).collect()
     }
 
-    async fn await_end_of_plan(&self) {
+    async fn wait_for_rebalance(&self) {
         let topology = self.node().topology.clone();
         for second in 0.. {
             let layout = topology.layout().unwrap();
@@ -139,47 +139,47 @@ impl Lab {
 }
 
 async fn shrink_under_load(seed: u64) {
-    let mut lab = Lab::start(seed).await;
+    let mut harness = TestCluster::start(seed).await;
     let objects = || (0..KEYS).flat_map(|number| LEVELS.map(|level| (level, number)));
     for (level, number) in objects() {
-        lab.write(level, number, Some(content(number, 0))).await;
+        harness.write(level, number, Some(content(number, 0))).await;
     }
-    lab.sleep(2_000).await;
+    harness.sleep(2_000).await;
     for (level, number) in objects() {
-        assert_eq!(lab.codes(level, number).await, [Some("2+2".to_owned())]);
+        assert_eq!(harness.codes(level, number).await, [Some("2+2".to_owned())]);
     }
     for node in [2, 4].map(World::node_id) {
-        lab.cluster.coverage().arm(Armed { node, point: CRASH_POINT });
+        harness.cluster.coverage().arm(ArmedCrash { node, point: CRASH_POINT });
     }
-    let topology = lab.node().topology.clone();
-    let wishes =
+    let topology = harness.node().topology.clone();
+    let changes =
         [4, 5].map(|number| StagedChange::Remove { node: World::node_id(number).to_string() });
-    topology.stage(&StageRequest { wishes: wishes.into() }).await.unwrap();
+    topology.stage(&StageRequest { wishes: changes.into() }).await.unwrap();
     topology.commit(DangerPolicy::Refused).await.unwrap();
 
     // Each object is written at most once here, so that a later write cannot hide a re-encoding
     // that undid an earlier write.
     for (level, number) in objects().filter(|(_, number)| number % 3 != 0) {
-        lab.sleep(400).await;
-        lab.write(level, number, (number % 3 == 1).then(|| content(number, 1))).await;
+        harness.sleep(400).await;
+        harness.write(level, number, (number % 3 == 1).then(|| content(number, 1))).await;
     }
-    lab.await_end_of_plan().await;
+    harness.wait_for_rebalance().await;
     // Waits for garbage collection of the replaced extents.
-    lab.sleep(120_000).await;
-    [4, 5].map(World::node_id).into_iter().for_each(|node| lab.cluster.crash(node));
+    harness.sleep(120_000).await;
+    [4, 5].map(World::node_id).into_iter().for_each(|node| harness.cluster.crash(node));
 
-    for (&(level, number), expected) in &lab.expected {
-        assert!(lab.read(level, number).await == *expected, "seed {seed}: {level}/{number}");
+    for (&(level, number), expected) in &harness.expected {
+        assert!(harness.read(level, number).await == *expected, "seed {seed}: {level}/{number}");
         if expected.is_some() {
-            assert_eq!(lab.codes(level, number).await, [None], "seed {seed}: {level}/{number}");
+            assert_eq!(harness.codes(level, number).await, [None], "seed {seed}: {level}/{number}");
         }
     }
-    assert!(lab.cluster.coverage().died().contains_key(CRASH_POINT), "seed {seed}");
-    let world = Arc::clone(lab.cluster.world());
+    assert!(harness.cluster.coverage().died().contains_key(CRASH_POINT), "seed {seed}");
+    let world = Arc::clone(harness.cluster.world());
     world.shut_down();
     assert_eq!(world.panics(), Vec::<String>::new());
-    assert_eq!(lab.cluster.failures(), Vec::<String>::new());
-    lab.cluster.clear();
+    assert_eq!(harness.cluster.failures(), Vec::<String>::new());
+    harness.cluster.clear();
 }
 
 #[test]

@@ -31,22 +31,22 @@ use rand::{Rng, SeedableRng};
 #[derive(Clone)]
 struct TestTasks {
     tasks: Arc<TokioTasks>,
-    held_back: Arc<Mutex<Option<Vec<Work>>>>,
+    deferred: Arc<Mutex<Option<Vec<BlockingWork>>>>,
 }
 
-type Work = Box<dyn FnOnce() + Send>;
+type BlockingWork = Box<dyn FnOnce() + Send>;
 
 impl TestTasks {
     fn new() -> Self {
-        Self { tasks: Arc::new(TokioTasks::current()), held_back: Arc::default() }
+        Self { tasks: Arc::new(TokioTasks::current()), deferred: Arc::default() }
     }
 
-    fn hold_back(&self) {
-        *self.held_back.lock() = Some(Vec::new());
+    fn defer_blocking(&self) {
+        *self.deferred.lock() = Some(Vec::new());
     }
 
-    fn go_on(&self) -> Vec<Work> {
-        self.held_back.lock().take().unwrap()
+    fn take_deferred(&self) -> Vec<BlockingWork> {
+        self.deferred.lock().take().unwrap()
     }
 }
 
@@ -59,12 +59,12 @@ impl Tasks for TestTasks {
         self.tasks.spawn(name, task)
     }
 
-    fn run_blocking(&self, work: Work) {
-        let mut held_back = self.held_back.lock();
-        match &mut *held_back {
+    fn run_blocking(&self, work: BlockingWork) {
+        let mut deferred = self.deferred.lock();
+        match &mut *deferred {
             Some(later) => later.push(work),
             None => {
-                drop(held_back);
+                drop(deferred);
                 work();
             }
         }
@@ -164,9 +164,9 @@ async fn compact_all(log: &SegmentLog) -> Result<CompactionReport, StoreError> {
 /// The expected state of an extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
-    Here(u32),
-    Gone,
-    Either(u32),
+    Present(u32),
+    Deleted,
+    Uncertain(u32),
 }
 
 type Expectations = BTreeMap<u8, Expected>;
@@ -174,10 +174,10 @@ type Expectations = BTreeMap<u8, Expected>;
 async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
     for (number, expected) in expected {
         let count = match (expected, log.find(extent(*number), 0)) {
-            (Expected::Gone | Expected::Either(_), Ok(None)) => continue,
+            (Expected::Deleted | Expected::Uncertain(_), Ok(None)) => continue,
             // Power failed during the operation on this extent.
-            (Expected::Either(_), Err(StoreError::Damaged { .. })) => continue,
-            (Expected::Here(count) | Expected::Either(count), Ok(Some(found))) => {
+            (Expected::Uncertain(_), Err(StoreError::Damaged { .. })) => continue,
+            (Expected::Present(count) | Expected::Uncertain(count), Ok(Some(found))) => {
                 assert_eq!((found.chunks, &found.record), (*count, &record(*number)), "{context}");
                 *count
             }
@@ -190,7 +190,7 @@ async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
         for index in 0..count {
             match log.read(extent(*number), 0, index).await {
                 Ok(read) => assert_eq!(read, Some(chunk(*number, index)), "{context}"),
-                Err(StoreError::Damaged { .. }) if matches!(expected, Expected::Either(_)) => {
+                Err(StoreError::Damaged { .. }) if matches!(expected, Expected::Uncertain(_)) => {
                     assert!(verified.damaged.contains(&index), "{context}");
                 }
                 Err(error) => {
@@ -211,7 +211,7 @@ async fn ten_extents(log: &SegmentLog) -> Expectations {
     let mut expected = Expectations::new();
     for number in 1..=10 {
         put(log, number, 2).await.unwrap();
-        expected.insert(number, Expected::Here(2));
+        expected.insert(number, Expected::Present(2));
     }
     expected
 }
@@ -224,7 +224,7 @@ async fn forget_some(
 ) {
     for number in numbers {
         forget(log, meta, *number).await.unwrap();
-        expected.insert(*number, Expected::Gone);
+        expected.insert(*number, Expected::Deleted);
     }
 }
 
@@ -237,14 +237,14 @@ async fn with_forgotten(numbers: &[u8]) -> (SimDisk, MemMeta, SegmentLog, Expect
 }
 
 #[tokio::test]
-async fn the_room_of_forgotten_extents_comes_back() {
+async fn space_of_deleted_extents_is_reclaimed() {
     let (disk, _meta, log, expected) = with_forgotten(&[1, 2, 3, 5, 6, 8]).await;
-    let (before, figures) = (bytes_on(&disk), log.figures());
-    assert_eq!(figures.bytes, before);
+    let (before, metrics) = (bytes_on(&disk), log.figures());
+    assert_eq!(metrics.bytes, before);
 
     let report = compact_all(&log).await.unwrap();
 
-    assert_eq!(bytes_on(&disk), before - report.freed_bytes + growth(&figures, &log, &report));
+    assert_eq!(bytes_on(&disk), before - report.freed_bytes + growth(&metrics, &log, &report));
     assert!(bytes_on(&disk) < before * 2 / 3, "{before} {}", bytes_on(&disk));
     assert!(!disk.list().unwrap().contains(&"0000000001.seg".to_owned()));
     assert_eq!(log.figures().live_bytes, 4 * (600 + 613 + 2 * HEADER));
@@ -258,7 +258,7 @@ fn growth(before: &SegmentStats, log: &SegmentLog, report: &CompactionReport) ->
 }
 
 #[tokio::test]
-async fn a_segment_without_living_bytes_goes_without_room_for_copies() {
+async fn dead_segment_is_removed_on_a_full_disk() {
     let (disk, _meta, log, expected) = with_forgotten(&[1, 2, 3, 4, 5]).await;
     disk.set_capacity(bytes_on(&disk));
 
@@ -270,7 +270,7 @@ async fn a_segment_without_living_bytes_goes_without_room_for_copies() {
 }
 
 #[tokio::test]
-async fn segments_that_are_mostly_alive_stay() {
+async fn mostly_live_segments_are_not_compacted() {
     let (disk, _meta, log, expected) = with_forgotten(&[1, 5, 9]).await;
     let before = bytes_on(&disk);
 
@@ -281,7 +281,7 @@ async fn segments_that_are_mostly_alive_stay() {
 }
 
 #[tokio::test]
-async fn tiny_extents_are_not_copied_for_ever() {
+async fn tiny_extents_are_not_copied_repeatedly() {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     let byte = Bytes::from_static(b"x");
@@ -301,27 +301,27 @@ async fn tiny_extents_are_not_copied_for_ever() {
 }
 
 #[tokio::test]
-async fn what_is_known_of_live_bytes_is_what_a_restart_counts() {
+async fn live_byte_accounting_matches_recovery() {
     for seed in 0..40 {
-        let mut dice = StdRng::seed_from_u64(seed);
+        let mut rng = StdRng::seed_from_u64(seed);
         let (disk, meta) = machine(&Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
         for _ in 0..60 {
-            let number = dice.random_range(1..=12);
-            match dice.random_range(0..8) {
-                0..4 => drop(put(&log, number, dice.random_range(0..4)).await),
+            let number = rng.random_range(1..=12);
+            match rng.random_range(0..8) {
+                0..4 => drop(put(&log, number, rng.random_range(0..4)).await),
                 4..6 => drop(forget(&log, &meta, number).await),
                 6 => drop(forgetting(&log, number)),
                 _ => drop(log.compact(limits()).await),
             }
         }
-        let figures = log.figures();
+        let metrics = log.figures();
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
 
-        assert_eq!(log.figures(), figures, "seed {seed}");
-        assert_eq!(figures.bytes, bytes_on(&disk));
+        assert_eq!(log.figures(), metrics, "seed {seed}");
+        assert_eq!(metrics.bytes, bytes_on(&disk));
     }
 }
 
@@ -335,8 +335,8 @@ async fn scenario(log: &SegmentLog, meta: &MemMeta) -> Expectations {
         put_expecting(log, number, 2, &mut expected).await;
     }
     for number in [1, 3, 5, 6] {
-        let here = expected[&number];
-        expected.insert(number, after_forget(&forget(log, meta, number).await, here));
+        let present = expected[&number];
+        expected.insert(number, after_forget(&forget(log, meta, number).await, present));
     }
     // Rewrites an extent, as the repair of corrupt chunks would.
     put_expecting(log, 4, 2, &mut expected).await;
@@ -346,16 +346,16 @@ async fn scenario(log: &SegmentLog, meta: &MemMeta) -> Expectations {
         put_expecting(log, number, 1, &mut expected).await;
     }
     drop(log.checkpoint().await);
-    let here = expected[&7];
-    expected.insert(7, after_forget(&forget(log, meta, 7).await, here));
+    let present = expected[&7];
+    expected.insert(7, after_forget(&forget(log, meta, 7).await, present));
     drop(compact_all(log).await);
     let (crc, bytes) = chunk(30, 1);
     drop(log.append(extent(30), 0, 1, crc, bytes).await);
     let sealed = log.seal(extent(30), 0, 2, record(30)).await;
-    expected.insert(30, if sealed.is_ok() { Expected::Here(2) } else { Expected::Either(2) });
+    expected.insert(30, if sealed.is_ok() { Expected::Present(2) } else { Expected::Uncertain(2) });
     for number in [8, 9] {
-        let here = expected[&number];
-        expected.insert(number, after_forget(&forget(log, meta, number).await, here));
+        let present = expected[&number];
+        expected.insert(number, after_forget(&forget(log, meta, number).await, present));
     }
     drop(compact_all(log).await);
     expected
@@ -364,16 +364,16 @@ async fn scenario(log: &SegmentLog, meta: &MemMeta) -> Expectations {
 async fn put_expecting(log: &SegmentLog, number: u8, count: u32, expected: &mut Expectations) {
     let put = put(log, number, count).await;
     if put.is_ok() {
-        expected.insert(number, Expected::Here(count));
+        expected.insert(number, Expected::Present(count));
     } else {
-        expected.entry(number).or_insert(Expected::Either(count));
+        expected.entry(number).or_insert(Expected::Uncertain(count));
     }
 }
 
 fn after_forget(forgotten: &Result<(), StoreError>, before: Expected) -> Expected {
     match (forgotten, before) {
-        (Ok(()), _) => Expected::Gone,
-        (Err(_), Expected::Here(count)) => Expected::Either(count),
+        (Ok(()), _) => Expected::Deleted,
+        (Err(_), Expected::Present(count)) => Expected::Uncertain(count),
         (Err(_), before) => before,
     }
 }
@@ -392,16 +392,16 @@ async fn run_until(steps: u64) -> (SimDisk, MemMeta, Expectations, Option<&'stat
 async fn compact_and_verify(log: &SegmentLog, expected: &Expectations, context: &str) {
     let report = compact_all(log).await.unwrap_or_else(|error| panic!("{error}: {context}"));
     verify(log, expected, context).await;
-    let figures = log.figures();
+    let metrics = log.figures();
     let pinned = u64::try_from(report.damaged.len()).unwrap();
-    let room = 2 * figures.live_bytes + (3 + pinned) * SEGMENT_BYTES;
-    assert!(figures.bytes <= room, "space was not reclaimed: {figures:?} {context}");
+    let bytes_max = 2 * metrics.live_bytes + (3 + pinned) * SEGMENT_BYTES;
+    assert!(metrics.bytes <= bytes_max, "space was not reclaimed: {metrics:?} {context}");
 }
 
 const SEEDS: u64 = 12;
 
 #[tokio::test]
-async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
+async fn power_failure_at_any_step_loses_and_resurrects_nothing() {
     let mut points = BTreeSet::new();
     for steps in 0.. {
         let mut cut = None;
@@ -439,7 +439,7 @@ async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
 }
 
 #[tokio::test]
-async fn nothing_is_lost_or_brought_back_if_the_restart_is_cut_too() {
+async fn power_failure_during_recovery_loses_and_resurrects_nothing() {
     for steps in (0..).step_by(3) {
         let mut cut = None;
         for again in 0.. {
@@ -488,21 +488,21 @@ async fn a_killed_process_loses_nothing_at_any_step() {
 async fn random_work(
     log: &SegmentLog,
     meta: &MemMeta,
-    dice: &mut StdRng,
+    rng: &mut StdRng,
     expected: &mut Expectations,
 ) {
-    let number = dice.random_range(1..=8);
-    match (dice.random_range(0..9), expected.get(&number).copied()) {
+    let number = rng.random_range(1..=8);
+    match (rng.random_range(0..9), expected.get(&number).copied()) {
         (0..4, before) => {
             let count = 1 + u32::from(number) % 3;
             put_expecting(log, number, count, expected).await;
-            if before == Some(Expected::Gone) && expected[&number] == Expected::Gone {
-                expected.insert(number, Expected::Either(count));
+            if before == Some(Expected::Deleted) && expected[&number] == Expected::Deleted {
+                expected.insert(number, Expected::Uncertain(count));
             }
         }
-        (4..6, Some(here)) => {
+        (4..6, Some(present)) => {
             let forgotten = forget(log, meta, number).await;
-            expected.insert(number, after_forget(&forgotten, here));
+            expected.insert(number, after_forget(&forgotten, present));
         }
         (4..6, None) => {}
         _ => drop(log.compact(limits()).await),
@@ -510,20 +510,20 @@ async fn random_work(
 }
 
 #[tokio::test]
-async fn any_sequence_of_work_and_crashes_keeps_what_was_acknowledged() {
+async fn random_operations_and_crashes_preserve_acknowledged_writes() {
     for seed in 0..150 {
-        let mut dice = StdRng::seed_from_u64(seed);
+        let mut rng = StdRng::seed_from_u64(seed);
         let (mut disk, mut meta) = machine(&Power::steady());
         let mut expected = Expectations::new();
-        for life in 0..5 {
-            let power = Power::cut_after(dice.random_range(0..200));
-            (disk, meta) = crash(&disk, &meta, dice.random(), &power);
+        for boot in 0..5 {
+            let power = Power::cut_after(rng.random_range(0..200));
+            (disk, meta) = crash(&disk, &meta, rng.random(), &power);
             let Ok((log, _)) = open(&disk, &meta).await else { continue };
             for _ in 0..25 {
-                random_work(&log, &meta, &mut dice, &mut expected).await;
+                random_work(&log, &meta, &mut rng, &mut expected).await;
             }
             if !power.is_off() {
-                verify(&log, &expected, &format!("seed {seed}, boot {life}")).await;
+                verify(&log, &expected, &format!("seed {seed}, boot {boot}")).await;
             }
         }
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
@@ -540,24 +540,27 @@ async fn yields(count: u64) {
 }
 
 #[tokio::test]
-async fn a_forgotten_extent_is_not_brought_back_whenever_it_is_forgotten() {
-    for (begun, lasting) in (0..30).flat_map(|begun| (0..30).map(move |lasting| (begun, lasting))) {
+async fn concurrent_compaction_never_resurrects_a_deleted_extent() {
+    for (start_yields, commit_yields) in (0..30)
+        .flat_map(|start_yields| (0..30).map(move |commit_yields| (start_yields, commit_yields)))
+    {
         let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 5, 6]).await;
         let rows = rows_of(&meta);
         let forgetting = async {
-            yields(begun).await;
+            yields(start_yields).await;
             let batch = forgetting(&log, 3);
-            yields(lasting).await;
+            yields(commit_yields).await;
             rows.commit(batch).await.unwrap();
         };
         let (compacted, ()) = tokio::join!(compact_all(&log), forgetting);
         compacted.unwrap();
-        expected.insert(3, Expected::Gone);
+        expected.insert(3, Expected::Deleted);
 
-        let context = format!("started after {begun} yields, committed {lasting} yields later");
+        let context =
+            format!("started after {start_yields} yields, committed {commit_yields} yields later");
         verify(&log, &expected, &context).await;
         compact_and_verify(&log, &expected, &context).await;
-        let (disk, meta) = crash(&disk, &meta, begun, &Power::steady());
+        let (disk, meta) = crash(&disk, &meta, start_yields, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
         verify(&log, &expected, &format!("{context}, after a crash")).await;
     }
@@ -573,9 +576,9 @@ struct RacingMeta {
     /// A batch that is committed just before compaction moves the watched row.
     batch: Arc<Mutex<Option<Batch>>>,
     /// A callback that runs just before the watched row is written.
-    meanwhile: Arc<Mutex<Option<Work>>>,
+    before_write: Arc<Mutex<Option<BlockingWork>>>,
     /// A stale value that the next read of the watched row returns.
-    earlier: Arc<Mutex<Option<Bytes>>>,
+    stale_row: Arc<Mutex<Option<Bytes>>>,
     gets: Arc<AtomicU32>,
     scans: Arc<AtomicU32>,
 }
@@ -584,8 +587,8 @@ impl MetaStore for RacingMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if family == Family::Chunks && *key == self.key {
             self.gets.fetch_add(1, Ordering::Relaxed);
-            if let Some(earlier) = self.earlier.lock().take() {
-                return Ok(Some(earlier));
+            if let Some(stale_row) = self.stale_row.lock().take() {
+                return Ok(Some(stale_row));
             }
         }
         self.meta.get(family, key)
@@ -616,8 +619,8 @@ impl MetaStore for RacingMeta {
         };
         if batches.iter().flat_map(Batch::operations).any(moves) {
             self.commit()?;
-            let meanwhile = self.meanwhile.lock().take();
-            if let Some(work) = meanwhile {
+            let before_write = self.before_write.lock().take();
+            if let Some(work) = before_write {
                 work();
             }
         }
@@ -634,13 +637,13 @@ impl MetaStore for RacingMeta {
 }
 
 impl RacingMeta {
-    fn about(number: u8, meta: &MemMeta) -> Self {
+    fn watching(number: u8, meta: &MemMeta) -> Self {
         Self {
             meta: meta.clone(),
             key: [[number; 16].as_slice(), &[0], DISK.as_bytes()].concat().into(),
             batch: Arc::default(),
-            meanwhile: Arc::default(),
-            earlier: Arc::default(),
+            before_write: Arc::default(),
+            stale_row: Arc::default(),
             gets: Arc::default(),
             scans: Arc::default(),
         }
@@ -667,19 +670,19 @@ impl RacingMeta {
 async fn a_batch_that_is_written_while_rows_are_moved_is_not_undone() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 5, 6]).await;
     drop(log);
-    let racing = RacingMeta::about(3, &meta);
+    let racing = RacingMeta::watching(3, &meta);
     let log = racing.open(&disk, tasks()).await;
     *racing.batch.lock() = Some(forgetting(&log, 3));
 
     compact_all(&log).await.unwrap();
     racing.commit().unwrap();
 
-    expected.insert(3, Expected::Gone);
+    expected.insert(3, Expected::Deleted);
     compact_and_verify(&log, &expected, "deleted during the move").await;
 }
 
 #[tokio::test]
-async fn seals_of_copies_whose_rows_were_not_moved_bring_nothing_back() {
+async fn seals_from_a_failed_compaction_resurrect_nothing() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2]).await;
     for number in 3..=10 {
         register(&log, &meta, number).await.unwrap();
@@ -703,24 +706,24 @@ async fn seals_of_copies_whose_rows_were_not_moved_bring_nothing_back() {
 
 #[tokio::test]
 async fn an_extent_that_is_sealed_again_while_it_is_moved_keeps_the_newer_row() {
-    for begun in 0..40 {
+    for start_yields in 0..40 {
         let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 5, 6]).await;
         let again = async {
-            yields(begun).await;
+            yields(start_yields).await;
             put(&log, 3, 2).await.unwrap();
             forget(&log, &meta, 7).await.unwrap();
         };
         let (compacted, ()) = tokio::join!(compact_all(&log), again);
         compacted.unwrap();
-        expected.insert(7, Expected::Gone);
+        expected.insert(7, Expected::Deleted);
 
-        let context = format!("rewritten after {begun} yields");
+        let context = format!("rewritten after {start_yields} yields");
         verify(&log, &expected, &context).await;
-        let figures = log.figures();
-        let (disk, meta) = crash(&disk, &meta, begun, &Power::steady());
+        let metrics = log.figures();
+        let (disk, meta) = crash(&disk, &meta, start_yields, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
         verify(&log, &expected, &format!("{context}, after a crash")).await;
-        assert_eq!(log.figures(), figures, "{context}");
+        assert_eq!(log.figures(), metrics, "{context}");
     }
 }
 
@@ -745,7 +748,7 @@ async fn a_restart_does_not_miss_a_segment_that_was_removed() {
 }
 
 #[tokio::test]
-async fn an_extent_that_is_being_forgotten_keeps_its_bytes_until_the_batch_is_written() {
+async fn extent_keeps_its_data_until_its_deletion_commits() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 3]).await;
     let batch = forgetting(&log, 4);
     let copy = batch.clone();
@@ -761,7 +764,7 @@ async fn an_extent_that_is_being_forgotten_keeps_its_bytes_until_the_batch_is_wr
     );
 
     rows_of(&meta).commit(batch).await.unwrap();
-    expected.insert(4, Expected::Gone);
+    expected.insert(4, Expected::Deleted);
     let report = compact_all(&log).await.unwrap();
 
     assert!(report.freed_bytes > 0, "{report:?}");
@@ -783,7 +786,7 @@ async fn a_batch_that_fails_loses_no_bytes_and_pins_none() {
 }
 
 #[tokio::test]
-async fn a_segment_goes_only_once_the_rows_that_replace_its_extents_are_durable() {
+async fn segment_is_removed_only_after_replacement_rows_are_durable() {
     for seed in 0..SEEDS {
         let (disk, meta) = machine(&Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
@@ -798,18 +801,18 @@ async fn a_segment_goes_only_once_the_rows_that_replace_its_extents_are_durable(
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         // One rewritten chunk is corrupted while power is off. Recovery must not fall back to the
         // older chunks, because their segment was removed.
-        let rotten = chunk(1, 0).1;
-        let places = disk.list().unwrap().into_iter().filter_map(|name| {
-            let at = disk.bytes(&name).windows(rotten.len()).position(|bytes| bytes == rotten)?;
+        let corrupt = chunk(1, 0).1;
+        let locations = disk.list().unwrap().into_iter().filter_map(|name| {
+            let at = disk.bytes(&name).windows(corrupt.len()).position(|bytes| bytes == corrupt)?;
             Some((name, at))
         });
-        let (name, at) = places.last().unwrap();
+        let (name, at) = locations.last().unwrap();
         disk.flip_bit(&name, at, 3);
 
         let (log, _) = open(&disk, &meta).await.unwrap();
-        let whole =
+        let intact =
             log.read(extent(1), 0, 1).await.unwrap_or_else(|error| panic!("{seed}: {error}"));
-        assert_eq!(whole, Some(chunk(1, 1)), "seed {seed}");
+        assert_eq!(intact, Some(chunk(1, 1)), "seed {seed}");
         assert!(log.read(extent(1), 0, 0).await.is_err());
         let others = expected.into_iter().filter(|(number, _)| *number != 1).collect();
         verify(&log, &others, &format!("seed {seed}")).await;
@@ -817,7 +820,7 @@ async fn a_segment_goes_only_once_the_rows_that_replace_its_extents_are_durable(
 }
 
 #[tokio::test]
-async fn a_damaged_chunk_stays_damaged_until_the_extent_is_written_again() {
+async fn corrupt_chunk_stays_corrupt_until_the_extent_is_rewritten() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2]).await;
     let segment = "0000000001.seg";
     let third = usize::try_from(HEADER).unwrap() + 2 * (3 * 40 + 600 + 613 + 28 + 21 + 4) + 60;
@@ -871,17 +874,17 @@ async fn a_segment_that_could_not_be_read_for_a_moment_is_freed_later() {
 }
 
 #[tokio::test]
-async fn a_segment_that_stays_damaged_is_looked_at_ever_more_rarely() {
+async fn compaction_backs_off_from_a_corrupt_segment() {
     let (disk, _meta, log, _) = with_forgotten(&[1, 2]).await;
     disk.make_unreadable("0000000001.seg", 0..SEGMENT_BYTES);
 
-    let mut looks = 0;
+    let mut attempts = 0;
     for _ in 0..200 {
         let report = log.compact(limits()).await.unwrap();
-        looks += u32::from(report.step == CompactionStep::Kept);
+        attempts += u32::from(report.step == CompactionStep::Kept);
     }
 
-    assert!((3..=6).contains(&looks), "{looks}");
+    assert!((3..=6).contains(&attempts), "{attempts}");
 }
 
 /// Builds a log in which the seal of the first extent is corrupt, so recovery marks that extent as
@@ -900,7 +903,7 @@ async fn with_suspect() -> (SimDisk, MemMeta) {
 }
 
 #[tokio::test]
-async fn what_is_left_of_an_upload_can_be_forgotten_and_what_was_sealed_cannot() {
+async fn forget_unsealed_removes_only_unsealed_extents() {
     let (disk, meta) = with_suspect().await;
     let (log, _) = open(&disk, &meta).await.unwrap();
     assert!(matches!(log.find(extent(1), 0), Err(StoreError::Damaged { .. })));
@@ -908,30 +911,30 @@ async fn what_is_left_of_an_upload_can_be_forgotten_and_what_was_sealed_cannot()
     assert!(log.forget_unsealed(extent(1), 0).await.unwrap());
     assert!(!log.forget_unsealed(extent(2), 0).await.unwrap());
 
-    let expected = Expectations::from([(1, Expected::Gone), (2, Expected::Here(2))]);
+    let expected = Expectations::from([(1, Expected::Deleted), (2, Expected::Present(2))]);
     verify(&log, &expected, "the suspect extent was deleted").await;
 }
 
 #[tokio::test]
-async fn bytes_that_are_brought_while_their_remains_are_forgotten_stay() {
+async fn extent_rewritten_during_forget_unsealed_is_preserved() {
     let (disk, meta) = with_suspect().await;
-    let racing = RacingMeta::about(1, &meta);
+    let racing = RacingMeta::watching(1, &meta);
     let log = racing.open(&disk, tasks()).await;
     let forgotten = Arc::new(Mutex::new(None));
-    let (scrubbed, told) = (log.clone(), Arc::clone(&forgotten));
-    *racing.meanwhile.lock() = Some(Box::new(move || {
-        *told.lock() = scrubbed.forget_unsealed(extent(1), 0).now_or_never();
+    let (scrubbed, shared) = (log.clone(), Arc::clone(&forgotten));
+    *racing.before_write.lock() = Some(Box::new(move || {
+        *shared.lock() = scrubbed.forget_unsealed(extent(1), 0).now_or_never();
     }));
 
     put(&log, 1, 2).await.unwrap();
 
     assert!(matches!(*forgotten.lock(), Some(Ok(false))));
-    let expected = Expectations::from([(1, Expected::Here(2)), (2, Expected::Here(2))]);
+    let expected = Expectations::from([(1, Expected::Present(2)), (2, Expected::Present(2))]);
     verify(&log, &expected, "the extent was written again").await;
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_decoded_keeps_every_segment() {
+async fn undecodable_row_prevents_segment_removal() {
     let (disk, meta, log, _) = with_forgotten(&[1, 2, 3, 4, 5]).await;
     let mut batch = Batch::new();
     let key = [[9; 16].as_slice(), &[0], DISK.as_bytes()].concat();
@@ -939,61 +942,61 @@ async fn a_row_that_cannot_be_decoded_keeps_every_segment() {
     meta.write(&[batch], Durability::Synced).unwrap();
     let before = bytes_on(&disk);
 
-    let refused = compact_all(&log).await;
+    let rejected = compact_all(&log).await;
 
-    assert!(matches!(refused, Err(StoreError::Damaged { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(StoreError::Damaged { .. })), "{rejected:?}");
     assert_eq!(bytes_on(&disk), before);
     forget(&log, &meta, 9).await.unwrap();
     assert!(compact_all(&log).await.unwrap().freed_bytes > 0);
 }
 
 #[tokio::test]
-async fn a_reader_that_knew_the_old_place_gets_the_right_bytes() {
+async fn reader_with_a_stale_location_gets_the_correct_bytes() {
     let (disk, meta, log, _) = with_forgotten(&[1, 2, 3]).await;
     drop(log);
-    let racing = RacingMeta::about(4, &meta);
+    let racing = RacingMeta::watching(4, &meta);
     let log = racing.open(&disk, tasks()).await;
     let before = racing.row();
     let report = compact_all(&log).await.unwrap();
     assert_eq!(report.segments.first(), Some(&1), "{report:?}");
     assert!(!disk.list().unwrap().contains(&"0000000001.seg".to_owned()));
 
-    *racing.earlier.lock() = before.clone();
+    *racing.stale_row.lock() = before.clone();
     assert_eq!(log.read(extent(4), 0, 1).await.unwrap(), Some(chunk(4, 1)));
-    *racing.earlier.lock() = before;
+    *racing.stale_row.lock() = before;
     let read = log.read_many(extent(4), 0, 0..2).await.unwrap().unwrap();
 
     assert_eq!(read.into_iter().map(Result::unwrap).collect::<Vec<_>>(), chunks(4, 2));
-    assert_eq!(*racing.earlier.lock(), None, "the reader must have received the stale location");
+    assert_eq!(*racing.stale_row.lock(), None, "the reader must have received the stale location");
 }
 
 #[tokio::test]
-async fn a_reader_of_an_extent_that_was_forgotten_meanwhile_finds_nothing() {
+async fn reader_of_a_concurrently_deleted_extent_finds_nothing() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 3]).await;
     drop(log);
-    let racing = RacingMeta::about(4, &meta);
+    let racing = RacingMeta::watching(4, &meta);
     let log = racing.open(&disk, tasks()).await;
     let before = racing.row();
     forget_some(&log, &meta, &[4], &mut expected).await;
     compact_all(&log).await.unwrap();
 
-    *racing.earlier.lock() = before;
+    *racing.stale_row.lock() = before;
     assert_eq!(log.read(extent(4), 0, 1).await.unwrap(), None);
 }
 
 #[tokio::test]
-async fn a_read_asks_the_index_off_the_async_threads() {
+async fn index_lookup_runs_on_a_blocking_thread() {
     let (disk, meta, log, _) = with_forgotten(&[]).await;
     drop(log);
-    let (racing, tasks) = (RacingMeta::about(4, &meta), TestTasks::new());
+    let (racing, tasks) = (RacingMeta::watching(4, &meta), TestTasks::new());
     let log = racing.open(&disk, Arc::new(tasks.clone())).await;
-    let asked = racing.gets.load(Ordering::Relaxed);
+    let gets_before = racing.gets.load(Ordering::Relaxed);
     let mut read = Box::pin(log.read_many(extent(4), 0, 0..2));
-    tasks.hold_back();
+    tasks.defer_blocking();
 
     assert!(futures_util::poll!(&mut read).is_pending());
-    assert_eq!(racing.gets.load(Ordering::Relaxed), asked);
-    tasks.go_on().into_iter().for_each(|work| work());
+    assert_eq!(racing.gets.load(Ordering::Relaxed), gets_before);
+    tasks.take_deferred().into_iter().for_each(|work| work());
     assert_eq!(read.await.unwrap().unwrap().len(), 2);
 }
 
@@ -1001,7 +1004,7 @@ async fn a_read_asks_the_index_off_the_async_threads() {
 async fn the_index_is_read_twice_for_several_segments() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 5, 6]).await;
     drop(log);
-    let racing = RacingMeta::about(3, &meta);
+    let racing = RacingMeta::watching(3, &meta);
     let log = racing.open(&disk, tasks()).await;
     let before = racing.scans.load(Ordering::Relaxed);
 
@@ -1014,16 +1017,16 @@ async fn the_index_is_read_twice_for_several_segments() {
 }
 
 #[tokio::test]
-async fn damage_in_one_segment_keeps_no_other() {
+async fn corrupt_segment_does_not_pin_other_segments() {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     // The second extent spans the first two segments.
     for (number, count) in [(1, 3), (2, 7), (3, 5), (4, 4)] {
         put(&log, number, count).await.unwrap();
     }
-    let rotten = chunk(2, 0).1;
+    let corrupt = chunk(2, 0).1;
     let bytes = disk.bytes("0000000001.seg");
-    let at = bytes.windows(rotten.len()).position(|bytes| bytes == rotten).unwrap();
+    let at = bytes.windows(corrupt.len()).position(|bytes| bytes == corrupt).unwrap();
     disk.flip_bit("0000000001.seg", at, 3);
     for number in [1, 3] {
         forget(&log, &meta, number).await.unwrap();
@@ -1051,7 +1054,7 @@ async fn an_extent_that_is_being_written_keeps_its_segments() {
     let (crc, bytes) = chunk(20, 1);
     log.append(extent(20), 0, 1, crc, bytes).await.unwrap();
     log.seal(extent(20), 0, 2, record(20)).await.unwrap();
-    expected.insert(20, Expected::Here(2));
+    expected.insert(20, Expected::Present(2));
 
     compact_all(&log).await.unwrap();
     assert!(!disk.list().unwrap().contains(&"0000000001.seg".to_owned()));
@@ -1059,7 +1062,7 @@ async fn an_extent_that_is_being_written_keeps_its_segments() {
 }
 
 #[tokio::test]
-async fn chunks_of_a_writer_that_went_away_are_freed() {
+async fn chunks_of_an_abandoned_extent_are_freed() {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     for number in 0..9 {
@@ -1068,7 +1071,7 @@ async fn chunks_of_a_writer_that_went_away_are_freed() {
     }
     put(&log, 1, 1).await.unwrap();
     log.abandon(extent(20), 0);
-    let expected = Expectations::from([(1, Expected::Here(1)), (20, Expected::Gone)]);
+    let expected = Expectations::from([(1, Expected::Present(1)), (20, Expected::Deleted)]);
     put(&log, 2, 1).await.unwrap();
 
     compact_all(&log).await.unwrap();
@@ -1078,8 +1081,8 @@ async fn chunks_of_a_writer_that_went_away_are_freed() {
 }
 
 #[tokio::test]
-async fn a_full_disk_in_the_middle_loses_nothing() {
-    for room in (0..9000).step_by(61) {
+async fn full_disk_during_compaction_loses_nothing() {
+    for free_bytes in (0..9000).step_by(61) {
         let (disk, meta, log, expected) = with_forgotten(&[1, 2, 5, 6, 8]).await;
         // Compaction reserves 1 MiB of free space, so the disk overstates its free space to make
         // compaction start.
@@ -1091,16 +1094,16 @@ async fn a_full_disk_in_the_middle_loses_nothing() {
         let (log, _) = SegmentLog::open(Arc::new(liar), Arc::new(meta.clone()), tasks(), options)
             .await
             .unwrap();
-        disk.set_capacity(bytes_on(&disk) + room);
+        disk.set_capacity(bytes_on(&disk) + free_bytes);
 
         let compacted = compact_all(&log).await;
 
-        let context = format!("{room} bytes free");
+        let context = format!("{free_bytes} bytes free");
         assert!(matches!(compacted, Ok(_) | Err(StoreError::Full { .. })), "{compacted:?}");
         verify(&log, &expected, &context).await;
         disk.set_capacity(1 << 40);
         compact_and_verify(&log, &expected, &context).await;
-        let (disk, meta) = crash(&disk, &meta, room, &Power::steady());
+        let (disk, meta) = crash(&disk, &meta, free_bytes, &Power::steady());
         let (log, report) = open(&disk, &meta).await.unwrap();
         assert_eq!(report.damage_count, 0);
         verify(&log, &expected, &format!("{context}, after a crash")).await;
@@ -1140,7 +1143,7 @@ impl Disk for LyingDisk {
 }
 
 #[tokio::test]
-async fn a_disk_that_does_not_tell_its_room_is_written_to_and_compacted() {
+async fn disk_that_reports_no_capacity_is_writable_and_compacted() {
     let (disk, meta) = machine(&Power::steady());
     let silent = LyingDisk { disk: disk.clone(), space: DiskSpace { free: 0, total: 0 } };
     let options =
@@ -1171,13 +1174,13 @@ async fn a_disk_that_clients_filled_can_be_emptied_again() {
         SegmentLog::open(Arc::new(disk.clone()), Arc::new(meta.clone()), tasks(), options).await;
     let (log, _) = opened.unwrap();
     let mut held = 0;
-    let refused = loop {
+    let rejected = loop {
         match put_large(&log, held + 1).await {
             Ok(()) => held += 1,
             Err(error) => break error,
         }
     };
-    assert!(matches!(refused, StoreError::Full { .. }), "{refused}");
+    assert!(matches!(rejected, StoreError::Full { .. }), "{rejected}");
     assert!(held > 140, "only {held} extents fit on a disk with space for 160");
     assert!(log.check_headroom(1).is_err(), "the headroom check must also fail");
     put_large(&log.for_repairs(), 255).await.unwrap();
@@ -1196,7 +1199,7 @@ async fn a_disk_that_clients_filled_can_be_emptied_again() {
 }
 
 #[tokio::test]
-async fn room_comes_back_after_clients_peers_and_tables_took_what_they_may() {
+async fn space_is_reclaimed_after_all_writers_exhaust_their_limits() {
     let (disk, meta) = machine(&Power::steady());
     disk.set_capacity(64 << 20);
     meta.set_working_room(4 << 20);
@@ -1223,7 +1226,7 @@ async fn room_comes_back_after_clients_peers_and_tables_took_what_they_may() {
 }
 
 #[tokio::test]
-async fn a_compaction_leaves_the_tables_room_for_a_flush() {
+async fn compaction_reserves_space_for_a_metadata_flush() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
     meta.set_working_room(8 << 20);
     // A node sizes its write buffers so that they fit into an eighth of the disk that stores its tables.
@@ -1248,7 +1251,7 @@ async fn a_data_disk_that_is_smaller_than_a_flush_of_the_tables_is_compacted() {
 }
 
 #[tokio::test]
-async fn without_room_for_copies_nothing_is_copied() {
+async fn compaction_copies_nothing_without_free_space() {
     let (disk, _meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
     disk.set_capacity(bytes_on(&disk) + 5000);
 
@@ -1277,7 +1280,7 @@ async fn a_compaction_that_is_dropped_at_any_point_does_no_harm() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_of_the_folder_stops_the_log() {
+async fn failed_directory_sync_stops_the_log() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3, 4, 5]).await;
     // The first sync is for the active segment.
     disk.fail_folder_syncs(1);
@@ -1311,13 +1314,13 @@ async fn an_extent_is_fresh_until_it_is_registered() {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     log.freshened().notified().await;
-    let told = log.freshened();
-    let mut told = Box::pin(told.notified());
-    assert!(futures_util::poll!(&mut told).is_pending());
+    let notified = log.freshened();
+    let mut notified = Box::pin(notified.notified());
+    assert!(futures_util::poll!(&mut notified).is_pending());
 
     ten_extents(&log).await;
 
-    assert!(futures_util::poll!(&mut told).is_ready());
+    assert!(futures_util::poll!(&mut notified).is_ready());
     assert_eq!(log.fresh(3).await.unwrap().len(), 3);
     for number in [1, 2, 4, 5, 6, 7, 8] {
         register(&log, &meta, number).await.unwrap();
@@ -1351,7 +1354,7 @@ async fn put_and_register(log: &SegmentLog, meta: &MemMeta) -> BTreeSet<u8> {
 }
 
 #[tokio::test]
-async fn whatever_a_crash_left_sealed_and_unregistered_is_fresh() {
+async fn sealed_unregistered_extents_are_fresh_after_a_crash() {
     for (steps, seed) in (0..).flat_map(|steps| (0..SEEDS).map(move |seed| (steps, seed))) {
         let power = Power::cut_after(steps);
         let (disk, meta) = machine(&power);
@@ -1366,12 +1369,12 @@ async fn whatever_a_crash_left_sealed_and_unregistered_is_fresh() {
         let fresh = fresh(&log).await;
 
         for number in 1..=8 {
-            let here = log.find(extent(number), 0).unwrap().is_some();
+            let present = log.find(extent(number), 0).unwrap().is_some();
             let unknown = number % 3 == 0 && !registered.contains(&number);
             let is_fresh = fresh.contains(&number);
             assert!(
-                is_fresh == (here && !registered.contains(&number)) || unknown,
-                "extent {number}: present {here}, fresh {is_fresh}, power failed at step \
+                is_fresh == (present && !registered.contains(&number)) || unknown,
+                "extent {number}: present {present}, fresh {is_fresh}, power failed at step \
                  {steps}, seed {seed}"
             );
         }

@@ -83,7 +83,7 @@ fn batch(changes: &[Change]) -> Batch {
 }
 
 /// Applies a step and returns its observable result as text.
-fn rows_shown(meta: &dyn MetaStore, step: &RowStep) -> String {
+fn apply_row_step(meta: &dyn MetaStore, step: &RowStep) -> String {
     match step {
         RowStep::Write(batches, durability) => {
             let batches: Vec<Batch> = batches.iter().map(|changes| batch(changes)).collect();
@@ -117,16 +117,16 @@ proptest! {
 
     #[test]
     fn rows_in_memory_behave_as_in_rocksdb(steps in prop::collection::vec(row_step(), 1..60)) {
-        let folder = tempfile::tempdir().unwrap();
-        let mut rocks = open_rocks(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let mut rocks = open_rocks(directory.path());
         let memory = MemMeta::new(Power::steady());
 
         for (index, step) in steps.iter().enumerate() {
             if matches!(step, RowStep::Reopen) {
                 drop(rocks);
-                rocks = open_rocks(folder.path());
+                rocks = open_rocks(directory.path());
             }
-            assert_eq!(rows_shown(&rocks, step), rows_shown(&memory, step), "step {index}");
+            assert_eq!(apply_row_step(&rocks, step), apply_row_step(&memory, step), "step {index}");
         }
     }
 }
@@ -160,7 +160,7 @@ fn file_step() -> impl Strategy<Value = FileStep> {
 
 /// Applies a step and returns its observable result as text. Each step reopens its file, so that
 /// name resolution is tested.
-fn files_shown(disk: &dyn Disk, step: &FileStep) -> String {
+fn apply_file_step(disk: &dyn Disk, step: &FileStep) -> String {
     let name = |number: &usize| format!("file-{number}");
     let file = |number: &usize| disk.open(&name(number), Create::MustExist).ok();
     let with = |number: &usize, work: &dyn Fn(Arc<dyn DiskFile>) -> String| {
@@ -195,23 +195,23 @@ fn files_shown(disk: &dyn Disk, step: &FileStep) -> String {
 proptest! {
     #[test]
     fn files_in_memory_behave_as_in_a_directory(steps in prop::collection::vec(file_step(), 1..60)) {
-        let folder = tempfile::tempdir().unwrap();
-        let real = OsDisk::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let real = OsDisk::open(directory.path()).unwrap();
         let simulated = SimDisk::new(Power::steady());
 
         for (index, step) in steps.iter().enumerate() {
-            assert_eq!(files_shown(&real, step), files_shown(&simulated, step), "step {index}");
+            assert_eq!(apply_file_step(&real, step), apply_file_step(&simulated, step), "step {index}");
         }
     }
 }
 
 #[test]
-fn a_second_process_is_told_who_holds_the_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let rows = folder.path().join("rows");
-    let (_disk, _meta) = (OsDisk::open(folder.path()).unwrap(), open_rocks(&rows));
+fn second_open_reports_that_the_directory_is_locked() {
+    let directory = tempfile::tempdir().unwrap();
+    let rows = directory.path().join("rows");
+    let (_disk, _meta) = (OsDisk::open(directory.path()).unwrap(), open_rocks(&rows));
 
-    let disk = OsDisk::open(folder.path()).map(|_| ()).unwrap_err();
+    let disk = OsDisk::open(directory.path()).map(|_| ()).unwrap_err();
     let meta = RocksMeta::open(&rows, MetaOptions::default()).map(|_| ()).unwrap_err();
 
     assert!(disk.to_string().contains("another process holds it"), "{disk}");
@@ -219,9 +219,9 @@ fn a_second_process_is_told_who_holds_the_folder() {
 }
 
 #[test]
-fn names_that_leave_the_folder_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = OsDisk::open(folder.path()).unwrap();
+fn names_that_escape_the_directory_are_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = OsDisk::open(directory.path()).unwrap();
 
     for name in ["", ".", "..", "../x", "/etc/passwd", "a/b"] {
         assert!(disk.open(name, Create::IfMissing).is_err(), "{name}");
@@ -229,28 +229,28 @@ fn names_that_leave_the_folder_are_refused() {
 }
 
 #[test]
-fn a_torn_log_of_rows_is_cut() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = written_rows(folder.path());
-    let whole = std::fs::read(&log).unwrap();
-    assert!(whole.len() > 100_000, "the rows must be in the write-ahead log");
+fn torn_write_ahead_log_is_truncated() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = written_rows(directory.path());
+    let contents = std::fs::read(&log).unwrap();
+    assert!(contents.len() > 100_000, "the rows must be in the write-ahead log");
 
-    std::fs::write(&log, &whole[..whole.len() - 10]).unwrap();
-    let rocks = open_rocks(folder.path());
+    std::fs::write(&log, &contents[..contents.len() - 10]).unwrap();
+    let rocks = open_rocks(directory.path());
     assert!(rocks.get(Family::Objects, &[98]).unwrap().is_some());
     assert_eq!(rocks.get(Family::Objects, &[99]).unwrap(), None);
 }
 
 #[test]
-fn a_rotten_log_of_rows_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = written_rows(folder.path());
+fn corrupt_write_ahead_log_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = written_rows(directory.path());
     let mut bytes = std::fs::read(&log).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&log, bytes).unwrap();
 
-    let error = RocksMeta::open(folder.path(), MetaOptions::default()).map(|_| ()).unwrap_err();
+    let error = RocksMeta::open(directory.path(), MetaOptions::default()).map(|_| ()).unwrap_err();
 
     assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
 }
@@ -303,12 +303,12 @@ async fn put_ten(log: &SegmentLog) {
 
 #[tokio::test]
 async fn extents_in_real_files_survive_a_restart_byte_for_byte() {
-    let folder = tempfile::tempdir().unwrap();
-    let (log, _) = open_log(folder.path()).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (log, _) = open_log(directory.path()).await;
     put_ten(&log).await;
     drop(log);
 
-    let (log, report) = open_log(folder.path()).await;
+    let (log, report) = open_log(directory.path()).await;
 
     assert_eq!((report.replayed_seals, report.damage_count, report.segments), (0, 0, 3));
     for number in 0..10 {
@@ -322,9 +322,9 @@ async fn extents_in_real_files_survive_a_restart_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn compaction_of_real_files_gives_their_room_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let (log, meta) = open_log_and_rows(folder.path()).await;
+async fn compaction_of_real_files_reclaims_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, meta) = open_log_and_rows(directory.path()).await;
     put_ten(&log).await;
     for number in [0, 1, 2, 4, 5, 8] {
         let mut batch = Batch::new();
@@ -344,17 +344,17 @@ async fn compaction_of_real_files_gives_their_room_back() {
         }
     }
 
-    let segments = folder.path().join("segments");
+    let segments = directory.path().join("segments");
     let sizes = std::fs::read_dir(&segments).unwrap().map(|file| file.unwrap().metadata().unwrap());
     let on_disk: u64 = sizes.map(|file| file.len()).sum();
     assert!(freed > 0 && on_disk < before * 2 / 3, "{before} {freed} {on_disk}");
     assert_eq!(on_disk, log.figures().bytes);
-    four_are_left(&log).await;
+    assert_four_extents_remain(&log).await;
     drop((log, meta));
-    four_are_left(&open_log(folder.path()).await.0).await;
+    assert_four_extents_remain(&open_log(directory.path()).await.0).await;
 }
 
-async fn four_are_left(log: &SegmentLog) {
+async fn assert_four_extents_remain(log: &SegmentLog) {
     for number in [3, 6, 7, 9] {
         let extent = ExtentId::from_bytes([number; 16]);
         let read = log.read_many(extent, 0, 0..4).await.unwrap().unwrap();
@@ -365,12 +365,12 @@ async fn four_are_left(log: &SegmentLog) {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_and_a_cut_tail_in_real_files_hit_only_what_they_hit() {
-    let folder = tempfile::tempdir().unwrap();
-    let (log, _) = open_log(folder.path()).await;
+async fn bit_flip_and_truncation_in_real_files_affect_only_their_chunks() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, _) = open_log(directory.path()).await;
     put_ten(&log).await;
     drop(log);
-    let segments = folder.path().join("segments");
+    let segments = directory.path().join("segments");
     let (first, last) = (segments.join("0000000001.seg"), segments.join("0000000003.seg"));
     let mut bytes = std::fs::read(&first).unwrap();
     bytes[300 << 10] ^= 1;
@@ -378,7 +378,7 @@ async fn a_flipped_byte_and_a_cut_tail_in_real_files_hit_only_what_they_hit() {
     let bytes = std::fs::read(&last).unwrap();
     std::fs::write(&last, &bytes[..bytes.len() - 1000]).unwrap();
 
-    let (log, report) = open_log(folder.path()).await;
+    let (log, report) = open_log(directory.path()).await;
 
     let mut damaged = Vec::new();
     for number in 0..10 {

@@ -77,13 +77,13 @@ enum Outcome {
 
 type Outcomes = Vec<(u8, u32, Outcome)>;
 
-async fn whole(log: &SegmentLog, number: u8, chunks: u32, outcomes: &mut Outcomes) {
+async fn put_extent(log: &SegmentLog, number: u8, chunks: u32, outcomes: &mut Outcomes) {
     let bytes = (0..chunks).map(|index| chunk(number, index)).collect();
     let put = log.put_whole(extent(number), 0, bytes, record(number)).await;
-    outcomes.push((number, chunks, known(&put)));
+    outcomes.push((number, chunks, outcome_of(&put)));
 }
 
-fn known(result: &Result<(), StoreError>) -> Outcome {
+fn outcome_of(result: &Result<(), StoreError>) -> Outcome {
     if result.is_ok() { Outcome::Acknowledged } else { Outcome::Unknown }
 }
 
@@ -97,20 +97,20 @@ async fn append(log: &SegmentLog, number: u8, index: u32) {
 /// an unsealed extent.
 async fn scenario(log: &SegmentLog) -> Outcomes {
     let mut outcomes = Vec::new();
-    whole(log, 1, 3, &mut outcomes).await;
+    put_extent(log, 1, 3, &mut outcomes).await;
     for index in 0..5 {
         append(log, 2, index).await;
         append(log, 3, index).await;
     }
     let (two, three) =
         tokio::join!(log.seal(extent(2), 0, 5, record(2)), log.seal(extent(3), 0, 5, record(3)));
-    outcomes.extend([(2, 5, known(&two)), (3, 5, known(&three))]);
+    outcomes.extend([(2, 5, outcome_of(&two)), (3, 5, outcome_of(&three))]);
     drop(log.checkpoint().await);
     append(log, 4, 0).await;
     append(log, 5, 0).await;
     log.abandon(extent(5), 0);
-    whole(log, 6, 6, &mut outcomes).await;
-    whole(log, 7, 0, &mut outcomes).await;
+    put_extent(log, 6, 6, &mut outcomes).await;
+    put_extent(log, 7, 0, &mut outcomes).await;
     append(log, 4, 1).await;
     outcomes.extend([(4, 2, Outcome::NeverSealed), (5, 1, Outcome::NeverSealed)]);
     outcomes
@@ -170,7 +170,7 @@ fn crash(disk: &SimDisk, meta: &MemMeta, seed: u64, power: &Power) -> (SimDisk, 
 const SEEDS: u64 = 12;
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_a_power_cut_at_every_step() {
+async fn acknowledged_extents_survive_a_power_failure_at_every_step() {
     let mut points = BTreeSet::new();
     for steps in 0.. {
         let mut cut = None;
@@ -184,7 +184,7 @@ async fn what_was_acknowledged_survives_a_power_cut_at_every_step() {
 
             verify(&log, &report, &outcomes, &context).await;
             let mut again = Vec::new();
-            whole(&log, 9, 4, &mut again).await;
+            put_extent(&log, 9, 4, &mut again).await;
             assert_eq!(again[0].2, Outcome::Acknowledged, "{context}");
             verify(&log, &report, &again, &context).await;
         }
@@ -215,7 +215,7 @@ async fn recover_with_cuts(
         let (disk, meta, outcomes, at) = run_until(steps).await;
         let power = Power::cut_after(recovery_steps);
         let (disk, meta) = crash(&disk, &meta, seed, &power);
-        let went_through = open(&disk, &meta).await.is_ok();
+        let recovered = open(&disk, &meta).await.is_ok();
         points.extend(power.cut_at());
 
         let (disk, meta) = crash(&disk, &meta, seed + 1, &Power::steady());
@@ -227,7 +227,7 @@ async fn recover_with_cuts(
             "power failed at step {steps} ({at:?}) and then at step {recovery_steps}, seed {seed}"
         );
         verify(&log, &damaged, &outcomes, &context).await;
-        if went_through {
+        if recovered {
             return (at, points);
         }
     }
@@ -235,7 +235,7 @@ async fn recover_with_cuts(
 }
 
 #[tokio::test]
-async fn a_recovery_that_is_cut_at_any_step_can_be_repeated() {
+async fn interrupted_recovery_can_be_repeated() {
     let mut points = BTreeSet::new();
     for (steps, seed) in (0..).flat_map(|steps| (0..SEEDS).map(move |seed| (steps, seed))) {
         let (cut, recovery_points) = recover_with_cuts(steps, seed).await;
@@ -257,16 +257,16 @@ async fn a_recovery_that_is_cut_at_any_step_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn what_a_restart_has_shown_survives_a_power_cut_after_it() {
+async fn extents_visible_after_a_restart_survive_a_power_failure() {
     for (steps, seed) in (0..).flat_map(|steps| (0..SEEDS).map(move |seed| (steps, seed))) {
         let (disk, meta, outcomes, at) = run_until(steps).await;
         let (disk, meta) = (disk.kill(Power::steady()), meta.kill(Power::steady()));
         let (log, _) = open(&disk, &meta).await.unwrap();
-        let shown = |(number, chunks, outcome)| match log.find(extent(number), 0) {
+        let visible = |(number, chunks, outcome)| match log.find(extent(number), 0) {
             Ok(Some(_)) => (number, chunks, Outcome::Acknowledged),
             _ => (number, chunks, outcome),
         };
-        let shown: Outcomes = outcomes.into_iter().map(shown).collect();
+        let visible: Outcomes = outcomes.into_iter().map(visible).collect();
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, report) = open(&disk, &meta).await.unwrap();
@@ -274,7 +274,7 @@ async fn what_a_restart_has_shown_survives_a_power_cut_after_it() {
         verify(
             &log,
             &report,
-            &shown,
+            &visible,
             &format!("power failed at step {steps} ({at:?}), seed {seed}"),
         )
         .await;
@@ -285,7 +285,7 @@ async fn what_a_restart_has_shown_survives_a_power_cut_after_it() {
 }
 
 #[tokio::test]
-async fn recovering_twice_changes_nothing_more_than_once() {
+async fn recovery_is_idempotent() {
     for (steps, seed) in (0..).zip((0..SEEDS).cycle()) {
         let (disk, meta, _, at) = run_until(steps).await;
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
@@ -319,13 +319,13 @@ async fn a_lost_index_is_derived_from_the_segments() {
 async fn two_extents() -> (SimDisk, MemMeta) {
     let (disk, meta) = (SimDisk::new(Power::steady()), MemMeta::new(Power::steady()));
     let (log, _) = open(&disk, &meta).await.unwrap();
-    whole(&log, 1, 2, &mut Vec::new()).await;
-    whole(&log, 2, 2, &mut Vec::new()).await;
+    put_extent(&log, 1, 2, &mut Vec::new()).await;
+    put_extent(&log, 2, 2, &mut Vec::new()).await;
     (disk, meta)
 }
 
 #[tokio::test]
-async fn every_flipped_byte_is_damage_and_never_absence() {
+async fn flipped_byte_is_reported_as_corrupt_and_never_as_absent() {
     let length = two_extents().await.0.bytes(SEGMENT).len();
 
     for position in (0..length).step_by(7) {
@@ -364,7 +364,7 @@ async fn a_flipped_byte_in_a_replay_without_index_is_reported() {
 }
 
 #[tokio::test]
-async fn an_extent_whose_seal_rotted_is_suspect_until_it_is_written_again() {
+async fn extent_with_a_corrupt_seal_is_suspect_until_rewritten() {
     let (disk, _) = two_extents().await;
     let first_seal = HEADER + 2 * HEADER + 700 + 713;
     disk.flip_bit(SEGMENT, first_seal + 9, 0);
@@ -375,7 +375,7 @@ async fn an_extent_whose_seal_rotted_is_suspect_until_it_is_written_again() {
     assert_eq!(report.suspects, [(extent(1), 0)]);
     assert!(matches!(log.find(extent(1), 0), Err(StoreError::Damaged { .. })));
     let mut outcomes = Vec::new();
-    whole(&log, 1, 2, &mut outcomes).await;
+    put_extent(&log, 1, 2, &mut outcomes).await;
     verify(&log, &report, &outcomes, "written again").await;
 }
 
@@ -400,7 +400,7 @@ async fn a_segment_stored_inside_a_chunk_is_not_replayed() {
 }
 
 #[tokio::test]
-async fn a_cut_file_leaves_the_earlier_extents_and_damages_the_later() {
+async fn truncated_segment_corrupts_only_the_later_extents() {
     let (disk, meta) = two_extents().await;
     let length = disk.bytes(SEGMENT).len();
     disk.cut(SEGMENT, length / 2);
@@ -411,12 +411,12 @@ async fn a_cut_file_leaves_the_earlier_extents_and_damages_the_later() {
     assert_eq!(log.read(extent(1), 0, 1).await.unwrap(), Some(chunk(1, 1)));
     assert!(matches!(log.read(extent(2), 0, 1).await, Err(StoreError::Damaged { .. })));
     let mut outcomes = Vec::new();
-    whole(&log, 2, 2, &mut outcomes).await;
+    put_extent(&log, 2, 2, &mut outcomes).await;
     verify(&log, &report, &outcomes, "repaired").await;
 }
 
 #[tokio::test]
-async fn an_unreadable_sector_damages_its_chunk_only() {
+async fn unreadable_sector_affects_only_its_chunk() {
     let (disk, meta) = two_extents().await;
     let second = u64::try_from(HEADER + HEADER + 700).unwrap();
     disk.make_unreadable(SEGMENT, second + 100..second + 101);
@@ -430,25 +430,25 @@ async fn an_unreadable_sector_damages_its_chunk_only() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room() {
+async fn full_disk_rejects_writes_until_space_is_available() {
     let (disk, meta) = two_extents().await;
     let (log, report) = open(&disk, &meta).await.unwrap();
     let used = disk.bytes(SEGMENT).len();
-    for room in (0..4000).step_by(97) {
-        disk.set_capacity(u64::try_from(used + room).unwrap());
+    for free_bytes in (0..4000).step_by(97) {
+        disk.set_capacity(u64::try_from(used + free_bytes).unwrap());
         append(&log, 5, 0).await;
         let bytes = (0..6).map(|index| chunk(6, index)).collect();
         let whole_put = log.put_whole(extent(6), 0, bytes, record(6)).await;
         let sealed = log.seal(extent(5), 0, 9, record(5)).await;
 
-        assert!(matches!(whole_put, Err(StoreError::Full { .. })), "{room} {whole_put:?}");
+        assert!(matches!(whole_put, Err(StoreError::Full { .. })), "{free_bytes} {whole_put:?}");
         assert!(sealed.is_err());
         assert_eq!(log.read(extent(1), 0, 0).await.unwrap(), Some(chunk(1, 0)));
     }
 
     disk.set_capacity(1 << 30);
     let mut outcomes = vec![(5, 1, Outcome::NeverSealed), (6, 6, Outcome::NeverSealed)];
-    whole(&log, 7, 3, &mut outcomes).await;
+    put_extent(&log, 7, 3, &mut outcomes).await;
 
     verify(&log, &report, &outcomes, "space is available again").await;
     let (log, report) =
@@ -458,7 +458,7 @@ async fn a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room() {
 }
 
 #[tokio::test]
-async fn a_seal_in_the_next_segment_fails_with_the_chunks_that_found_no_room() {
+async fn seal_in_the_next_segment_fails_if_its_chunks_did_not_fit() {
     for length in (1500..3500).step_by(10) {
         let (disk, meta) = two_extents().await;
         let (log, _) = open(&disk, &meta).await.unwrap();
@@ -472,7 +472,7 @@ async fn a_seal_in_the_next_segment_fails_with_the_chunks_that_found_no_room() {
 }
 
 #[tokio::test]
-async fn what_a_full_disk_took_of_a_failed_group_is_gone() {
+async fn partial_group_write_on_a_full_disk_is_discarded() {
     let (disk, meta) = two_extents().await;
     let (log, _) = open(&disk, &meta).await.unwrap();
     disk.set_capacity(u64::try_from(disk.bytes(SEGMENT).len() + 1200).unwrap());
@@ -485,7 +485,7 @@ async fn what_a_full_disk_took_of_a_failed_group_is_gone() {
     );
     disk.set_capacity(1 << 30);
     let mut outcomes = Vec::new();
-    whole(&log, 7, 0, &mut outcomes).await;
+    put_extent(&log, 7, 0, &mut outcomes).await;
 
     let rebuilt = MemMeta::new(Power::steady());
     let (log, report) = open(&disk.crash(1, Power::steady()), &rebuilt).await.unwrap();
@@ -496,7 +496,7 @@ async fn what_a_full_disk_took_of_a_failed_group_is_gone() {
 }
 
 #[tokio::test]
-async fn a_forgotten_extent_stays_forgotten_after_a_crash() {
+async fn deleted_extent_stays_deleted_after_a_crash() {
     for seed in 0..SEEDS {
         let (disk, meta) = two_extents().await;
         let (log, _) = open(&disk, &meta).await.unwrap();
@@ -520,7 +520,7 @@ async fn a_failed_sync_stops_the_log() {
     disk.fail_syncs(1);
 
     let mut outcomes = Vec::new();
-    whole(&log, 7, 2, &mut outcomes).await;
+    put_extent(&log, 7, 2, &mut outcomes).await;
     let later = log.put_whole(extent(8), 0, vec![chunk(8, 0)], record(8)).await;
 
     assert_eq!(outcomes[0].2, Outcome::Unknown);
@@ -530,31 +530,31 @@ async fn a_failed_sync_stops_the_log() {
 }
 
 #[tokio::test]
-async fn what_a_restart_shows_after_a_failed_sync_survives_a_power_cut() {
+async fn extents_recovered_after_a_failed_sync_survive_a_power_failure() {
     for seed in 0..SEEDS {
         let (disk, meta) = two_extents().await;
         let (log, _) = open(&disk, &meta).await.unwrap();
         disk.fail_syncs(1);
         let mut outcomes = Vec::new();
-        whole(&log, 7, 2, &mut outcomes).await;
+        put_extent(&log, 7, 2, &mut outcomes).await;
         assert_eq!(outcomes, [(7, 2, Outcome::Unknown)]);
         drop(log);
 
         let (disk, meta) = (disk.kill(Power::steady()), meta.kill(Power::steady()));
         let (log, report) = open(&disk, &meta).await.unwrap();
         assert_eq!(report.replayed_seals, 1, "the page cache must still hold the unsynced seal");
-        whole(&log, 8, 2, &mut outcomes).await;
+        put_extent(&log, 8, 2, &mut outcomes).await;
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, report) = open(&disk, &meta).await.unwrap();
-        let shown = [1, 2, 7, 8].map(|number| (number, 2, Outcome::Acknowledged)).to_vec();
+        let visible = [1, 2, 7, 8].map(|number| (number, 2, Outcome::Acknowledged)).to_vec();
         assert_eq!(report.damage_count, 0, "seed {seed}: {report:?}");
-        verify(&log, &report, &shown, &format!("seed {seed}")).await;
+        verify(&log, &report, &visible, &format!("seed {seed}")).await;
     }
 }
 
 #[tokio::test]
-async fn a_start_writes_again_what_it_can_read_around_a_bad_sector() {
+async fn recovery_rewrites_the_readable_data_around_a_bad_sector() {
     let (disk, _) = two_extents().await;
     let second = u64::try_from(HEADER + HEADER + 700).unwrap();
     disk.make_unreadable(SEGMENT, second + 100..second + 101);
@@ -569,7 +569,7 @@ async fn a_start_writes_again_what_it_can_read_around_a_bad_sector() {
 }
 
 #[tokio::test]
-async fn a_want_of_descriptors_fails_only_what_needs_one() {
+async fn descriptor_exhaustion_fails_only_operations_that_open_files() {
     let (disk, meta) = two_extents().await;
     let (log, _) = open(&disk, &meta).await.unwrap();
     let put = async |number: u8, count: u32| {
@@ -591,14 +591,14 @@ async fn a_want_of_descriptors_fails_only_what_needs_one() {
 }
 
 #[tokio::test]
-async fn a_chunk_whose_file_cannot_be_opened_is_not_taken_for_damaged() {
+async fn chunk_in_an_unopenable_file_is_not_reported_as_corrupt() {
     let (disk, meta) = (SimDisk::new(Power::steady()), MemMeta::new(Power::steady()));
     // Every record starts a new segment, so there are more segments than cached file handles.
     let options = SegmentOptions { segment_size: ByteCount(1), ..options() };
     let (log, _) =
         SegmentLog::open(Arc::new(disk.clone()), Arc::new(meta), tasks(), options).await.unwrap();
     for number in 0..200 {
-        whole(&log, number, 2, &mut Vec::new()).await;
+        put_extent(&log, number, 2, &mut Vec::new()).await;
     }
     assert!(disk.list().unwrap().len() > 550);
     disk.use_up_descriptors();
@@ -615,7 +615,7 @@ async fn a_chunk_whose_file_cannot_be_opened_is_not_taken_for_damaged() {
 }
 
 #[tokio::test]
-async fn a_folder_of_another_disk_is_refused() {
+async fn directory_of_another_disk_is_rejected() {
     let (disk, meta) = two_extents().await;
     let other = SegmentOptions::new(DiskId::from_bytes([0xee; 16]));
 
@@ -657,13 +657,13 @@ async fn acknowledged_updates_survive_a_power_cut_at_every_step() {
 }
 
 #[tokio::test]
-async fn whoever_saw_a_pending_row_fails_with_it() {
+async fn update_that_read_a_pending_row_fails_if_that_write_fails() {
     let meta = MemMeta::new(Power::steady());
     let rows = Rows::start(Arc::new(meta.clone()), tasks(), CommitLimits::default());
     let key = Bytes::from_static(b"k");
     meta.fail_writes(Some(StoreError::Full { path: "meta".into() }));
 
-    let (write, look) = tokio::join!(
+    let (write, read) = tokio::join!(
         rows.update(Family::Objects, key.clone(), |seen| increment(seen, &key)),
         rows.update(Family::Objects, key.clone(), |seen| {
             assert!(seen.is_some(), "the pending value must be visible");
@@ -671,7 +671,7 @@ async fn whoever_saw_a_pending_row_fails_with_it() {
         }),
     );
     assert!(matches!(write, Err(StoreError::Full { .. })));
-    assert!(matches!(look, Err(StoreError::Full { .. })));
+    assert!(matches!(read, Err(StoreError::Full { .. })));
 
     meta.fail_writes(None);
     let after = rows.update(Family::Objects, key.clone(), |seen| increment(seen, &key)).await;

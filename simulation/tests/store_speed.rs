@@ -25,28 +25,28 @@ fn cpu() -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-struct Measure(OsClock, quorate::env::Monotonic, Duration);
+struct Stopwatch(OsClock, quorate::env::Monotonic, Duration);
 
-impl Measure {
+impl Stopwatch {
     fn start() -> Self {
         let clock = OsClock::new();
         let now = clock.monotonic();
         Self(clock, now, cpu())
     }
 
-    fn commits(&self, what: &str, count: f64) {
+    fn commits(&self, label: &str, count: f64) {
         let (wall, cpu) = (self.0.monotonic().since(self.1), cpu() - self.2);
         println!(
-            "{what}: {:.0}/s, {:.1} us CPU each",
+            "{label}: {:.0}/s, {:.1} us CPU each",
             count / wall.as_secs_f64(),
             cpu.as_secs_f64() * 1e6 / count
         );
     }
 
-    fn bytes(&self, what: &str, mib: f64) {
+    fn bytes(&self, label: &str, mib: f64) {
         let (wall, cpu) = (self.0.monotonic().since(self.1), cpu() - self.2);
         println!(
-            "{what}: {:.0} MiB/s, {:.2} CPU s/GiB",
+            "{label}: {:.0} MiB/s, {:.2} CPU s/GiB",
             mib / wall.as_secs_f64(),
             cpu.as_secs_f64() * 1024.0 / mib
         );
@@ -71,25 +71,25 @@ async fn update(rows: Rows, writer: u32, times: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "benchmark"]
 async fn commits() {
-    let folder = tempfile::tempdir().unwrap();
-    let meta = Arc::new(RocksMeta::open(folder.path(), MetaOptions::default()).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let meta = Arc::new(RocksMeta::open(directory.path(), MetaOptions::default()).unwrap());
     let rows = Rows::start(meta, Arc::new(TokioTasks::current()), CommitLimits::default());
     for (writers, times) in [(1, 2000_u32), (16, 2000), (128, 500)] {
-        let measure = Measure::start();
+        let stopwatch = Stopwatch::start();
         let all = (0..writers).map(|writer| update(rows.clone(), writer, times));
         let mut set = tokio::task::JoinSet::new();
         all.for_each(|task| drop(set.spawn(task)));
         set.join_all().await;
-        measure.commits(&format!("{writers} writers"), f64::from(writers * times));
+        stopwatch.commits(&format!("{writers} writers"), f64::from(writers * times));
     }
 }
 
 fn open_disk() -> (tempfile::TempDir, Arc<OsDisk>, Arc<RocksMeta>) {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = Arc::new(OsDisk::open(&folder.path().join("segments")).unwrap());
-    let rows = folder.path().join("rows");
+    let directory = tempfile::tempdir().unwrap();
+    let disk = Arc::new(OsDisk::open(&directory.path().join("segments")).unwrap());
+    let rows = directory.path().join("rows");
     let meta = Arc::new(RocksMeta::open(&rows, MetaOptions::default()).unwrap());
-    (folder, disk, meta)
+    (directory, disk, meta)
 }
 
 fn extent(number: u32) -> ExtentId {
@@ -98,7 +98,7 @@ fn extent(number: u32) -> ExtentId {
     ExtentId::from_bytes(id)
 }
 
-async fn put_wholes(log: SegmentLog, chunk: Bytes, first: u32, count: u32) {
+async fn put_extents(log: SegmentLog, chunk: Bytes, first: u32, count: u32) {
     let crc = Crc32c::of(&chunk);
     for number in first..first + count {
         let chunks = vec![(crc, chunk.clone()); 4];
@@ -117,31 +117,31 @@ async fn stream(log: SegmentLog, chunk: Bytes, number: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "benchmark"]
 async fn chunks() {
-    let (_folder, disk, meta) = open_disk();
+    let (_directory, disk, meta) = open_disk();
     let options = SegmentOptions::new(DiskId::from_bytes([1; 16]));
     let tasks = Arc::new(TokioTasks::current());
     let (log, _) = SegmentLog::open(disk, meta, tasks, options).await.unwrap();
     let chunk = Bytes::from(vec![0x5a; CHUNK]);
     for (round, writers) in [1_u32, 16].into_iter().enumerate() {
         let base = 100_000 * (u32::try_from(round).unwrap() + 1);
-        let measure = Measure::start();
+        let stopwatch = Stopwatch::start();
         let mut set = tokio::task::JoinSet::new();
         for writer in 0..writers {
             let first = base + writer * 1000;
-            drop(set.spawn(put_wholes(log.clone(), chunk.clone(), first, 512 / writers)));
+            drop(set.spawn(put_extents(log.clone(), chunk.clone(), first, 512 / writers)));
         }
         set.join_all().await;
-        measure.bytes(&format!("put_whole of 1 MiB, {writers} writers"), 512.0);
+        stopwatch.bytes(&format!("put_whole of 1 MiB, {writers} writers"), 512.0);
     }
-    let measure = Measure::start();
+    let stopwatch = Stopwatch::start();
     let mut set = tokio::task::JoinSet::new();
     for number in 0..4 {
         drop(set.spawn(stream(log.clone(), chunk.clone(), number)));
         drop(set.spawn(stream(log.clone(), chunk.clone(), 50 + number)));
     }
     set.join_all().await;
-    measure.bytes("8 streams of 64 MiB", 512.0);
-    let measure = Measure::start();
+    stopwatch.bytes("8 streams of 64 MiB", 512.0);
+    let stopwatch = Stopwatch::start();
     for number in 0..4 {
         let mut next = 0;
         while next < 256 {
@@ -150,10 +150,10 @@ async fn chunks() {
             next += u32::try_from(read.len()).unwrap();
         }
     }
-    measure.bytes("read_many", 256.0);
-    let measure = Measure::start();
+    stopwatch.bytes("read_many", 256.0);
+    let stopwatch = Stopwatch::start();
     for index in 0..1024_u32 {
         log.read(extent(50 + index % 4), 0, index / 4).await.unwrap().unwrap();
     }
-    measure.bytes("read, one chunk each", 256.0);
+    stopwatch.bytes("read, one chunk each", 256.0);
 }

@@ -55,5 +55,5 @@ pub(crate) use named_keys::is_key as is_named_key;
 pub(crate) use shards::{bucket_of, routing_of, shards};
 
 #[cfg(test)]
-#[path = "../../tests/fuzz/directory.rs"]
+#[path = "../../tests/fuzz/registry.rs"]
 mod fuzz;

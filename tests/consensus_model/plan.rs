@@ -13,8 +13,8 @@ use quorate::consensus::{
 };
 use quorate::types::NodeId;
 
-use crate::history::Does;
-use crate::world::World;
+use crate::history::RegisterOperation;
+use crate::world::ModelState;
 
 /// The content of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -72,30 +72,30 @@ pub(crate) struct Op {
     /// The maximum number of attempts.
     pub(crate) tries: u8,
     /// Whether the coordinator may time out at any point.
-    pub(crate) patience: Patience,
+    pub(crate) timeout_mode: TimeoutMode,
     /// A bit mask of the nodes that the requests can reach. Requests to other nodes are lost.
     pub(crate) reach: u8,
 }
 
 /// The mask of all nodes.
-pub(crate) const EVERYWHERE: u8 = 0b1111;
+pub(crate) const ALL_NODES: u8 = 0b1111;
 
 /// The timeout behaviour of a coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Patience {
-    Endless,
-    Short,
+pub(crate) enum TimeoutMode {
+    Never,
+    AnyTime,
 }
 
 impl Op {
-    pub(crate) const fn does(&self) -> Does {
+    pub(crate) const fn register_operation(&self) -> RegisterOperation {
         match self.intent {
-            Intent::Read | Intent::Renew => Does::Read,
-            Intent::Write(None) => Does::Write(0),
-            Intent::Write(Some(to)) => Does::Write(to.0),
-            Intent::Change(Edit::Version(to)) => Does::Write(to.0),
+            Intent::Read | Intent::Renew => RegisterOperation::Read,
+            Intent::Write(None) => RegisterOperation::Write(0),
+            Intent::Write(Some(to)) => RegisterOperation::Write(to.0),
+            Intent::Change(Edit::Version(to)) => RegisterOperation::Write(to.0),
             Intent::Change(Edit::Swap { from, to }) => {
-                Does::Swap { from: number(from), to: number(to) }
+                RegisterOperation::Swap { from: number(from), to: number(to) }
             }
         }
     }
@@ -112,12 +112,12 @@ impl Op {
         Self { reach, ..self }
     }
 
-    pub(crate) const fn tried_twice(self) -> Self {
+    pub(crate) const fn with_retry(self) -> Self {
         Self { tries: 2, ..self }
     }
 
-    pub(crate) const fn cut_short(self) -> Self {
-        Self { tries: 2, patience: Patience::Short, ..self }
+    pub(crate) const fn with_timeout(self) -> Self {
+        Self { tries: 2, timeout_mode: TimeoutMode::AnyTime, ..self }
     }
 }
 
@@ -130,8 +130,8 @@ pub(crate) const fn number(content: Option<Content>) -> u8 {
 }
 
 const fn op(intent: Intent<Content, Edit>, start: Start) -> Op {
-    let (patience, reach) = (Patience::Endless, EVERYWHERE);
-    Op { intent, start, after: None, times: (1, 1), tries: 1, patience, reach }
+    let (timeout_mode, reach) = (TimeoutMode::Never, ALL_NODES);
+    Op { intent, start, after: None, times: (1, 1), tries: 1, timeout_mode, reach }
 }
 
 pub(crate) const fn blind(to: u8) -> Op {
@@ -170,7 +170,7 @@ pub(crate) const fn renewal() -> Op {
 }
 
 /// A named predicate that some reachable state must satisfy.
-pub(crate) type Sight = (&'static str, fn(&Plan, &World) -> bool);
+pub(crate) type ExpectedState = (&'static str, fn(&Plan, &ModelState) -> bool);
 
 /// The configuration of one model run.
 #[derive(Clone, Debug)]
@@ -190,9 +190,9 @@ pub(crate) struct Plan {
     /// The maximum length of a value's lineage.
     pub(crate) lineage: usize,
     /// The maximum length of an acceptor's history.
-    pub(crate) trail: usize,
+    pub(crate) history_length: usize,
     /// The purge watermark, if the plan purges tombstones.
-    pub(crate) floor: Option<u64>,
+    pub(crate) watermark: Option<u64>,
     /// Whether node 1 loses its disk once. It is rebuilt in a later voter configuration with the
     /// same replicas.
     pub(crate) wiped: bool,
@@ -203,7 +203,7 @@ pub(crate) struct Plan {
     /// Whether the first operation finished before the bucket switched to strong consistency.
     pub(crate) legacy: bool,
     /// States that must be reachable, so that the plan does not pass vacuously.
-    pub(crate) sometimes: Vec<Sight>,
+    pub(crate) sometimes: Vec<ExpectedState>,
     pub(crate) mutation: Option<Mutation>,
 }
 
@@ -218,8 +218,8 @@ impl Plan {
             lossy: false,
             replays: 0,
             lineage: 8,
-            trail: 8,
-            floor: None,
+            history_length: 8,
+            watermark: None,
             wiped: false,
             wiped_after: None,
             versioned: false,
@@ -229,11 +229,15 @@ impl Plan {
         }
     }
 
-    pub(crate) const fn rules(&self) -> Bent {
-        Bent { mutation: self.mutation, lineage: self.lineage, trail: self.trail }
+    pub(crate) const fn rules(&self) -> FaultyRules {
+        FaultyRules {
+            mutation: self.mutation,
+            lineage: self.lineage,
+            history_length: self.history_length,
+        }
     }
 
-    pub(crate) fn broken(&self, mutation: Mutation) -> bool {
+    pub(crate) fn has_fault(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
 }
@@ -300,13 +304,13 @@ faults! {
 
 /// The production rules with at most one planted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Bent {
+pub(crate) struct FaultyRules {
     mutation: Option<Mutation>,
     lineage: usize,
-    trail: usize,
+    history_length: usize,
 }
 
-impl Bent {
+impl FaultyRules {
     /// Returns the rules with a different fault planted.
     pub(crate) const fn with(self, mutation: Mutation) -> Self {
         Self { mutation: Some(mutation), ..self }
@@ -322,7 +326,7 @@ pub(crate) const fn node(name: u8) -> NodeId {
     NodeId::from_bytes([name; 16])
 }
 
-impl Rules for Bent {
+impl Rules for FaultyRules {
     fn may_promise(&self, ballot: Ballot, position: AcceptorBallots) -> bool {
         ProductionRules.may_promise(ballot, position) || self.is(Mutation::PromiseGoesBack)
     }
@@ -332,17 +336,17 @@ impl Rules for Bent {
         promise && ballot >= position.accepted
     }
 
-    fn is_fenced(&self, ballot: Ballot, ground: &PartitionVoteState) -> bool {
-        let forgotten = self.is(Mutation::FenceForgotten) && ground.purged > HybridTime(0);
-        ProductionRules.is_fenced(ballot, ground) && !forgotten
+    fn is_fenced(&self, ballot: Ballot, partition_state: &PartitionVoteState) -> bool {
+        let forgotten = self.is(Mutation::FenceForgotten) && partition_state.purged > HybridTime(0);
+        ProductionRules.is_fenced(ballot, partition_state) && !forgotten
     }
 
     fn serves(&self, own: VoterConfigNumber, asked: VoterConfigNumber) -> bool {
         own == asked || asked < own && self.is(Mutation::OldElectorateServed)
     }
 
-    fn may_keep(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
-        ProductionRules.may_keep(electorate, same) || self.is(Mutation::VersionBuiltOnMinority)
+    fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_keep(config, holders) || self.is(Mutation::VersionBuiltOnMinority)
     }
 
     fn remembers_without_vote(&self) -> bool {
@@ -355,27 +359,27 @@ impl Rules for Bent {
 
     fn is_buried(
         &self,
-        electorate: &VoterConfig,
-        same: &BTreeSet<NodeId>,
-        tried: Option<Ballot>,
-        stands: Option<Ballot>,
+        config: &VoterConfig,
+        holders: &BTreeSet<NodeId>,
+        last_attempt: Option<Ballot>,
+        base_ballot: Option<Ballot>,
     ) -> bool {
         match self.mutation {
             Some(Mutation::DeniedUnburied) => true,
-            Some(Mutation::BuriedByMinority) => stands > tried,
-            Some(Mutation::BuriedByEarlier) => electorate.is_majority(same),
-            _ => ProductionRules.is_buried(electorate, same, tried, stands),
+            Some(Mutation::BuriedByMinority) => base_ballot > last_attempt,
+            Some(Mutation::BuriedByEarlier) => config.is_majority(holders),
+            _ => ProductionRules.is_buried(config, holders, last_attempt, base_ballot),
         }
     }
 
-    fn rule_out(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+    fn rule_out(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         let one = self.is(Mutation::AdoptionRuledOutByOne) && !nodes.is_empty();
-        one || ProductionRules.rule_out(electorate, nodes)
+        one || ProductionRules.rule_out(config, nodes)
     }
 
-    fn was_chosen(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+    fn was_chosen(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         let one = self.is(Mutation::ChosenByOne) && !nodes.is_empty();
-        one || ProductionRules.was_chosen(electorate, nodes)
+        one || ProductionRules.was_chosen(config, nodes)
     }
 
     fn vouches(&self, recall: HistoryCoverage) -> bool {
@@ -399,13 +403,13 @@ impl Rules for Bent {
     }
 
     fn trail_bounds(&self, _: Ballot) -> (usize, HybridTime) {
-        (self.trail, HybridTime(0))
+        (self.history_length, HybridTime(0))
     }
 
-    fn are_enough(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+    fn are_enough(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         match self.is(Mutation::OneIsEnough) {
             true => !nodes.is_empty(),
-            false => ProductionRules.are_enough(electorate, nodes),
+            false => ProductionRules.are_enough(config, nodes),
         }
     }
 
@@ -418,20 +422,20 @@ impl Rules for Bent {
         }
     }
 
-    fn may_tell_mismatch(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
-        ProductionRules.may_tell_mismatch(electorate, same)
+    fn may_tell_mismatch(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_tell_mismatch(config, holders)
             || self.is(Mutation::MismatchFromMinority)
     }
 
     fn never_was(
         &self,
-        electorate: &VoterConfig,
+        config: &VoterConfig,
         denied: &BTreeSet<NodeId>,
         untouched: &BTreeSet<NodeId>,
     ) -> bool {
         match self.is(Mutation::BlindAgainAfterMajority) {
-            true => electorate.is_majority(denied),
-            false => ProductionRules.never_was(electorate, denied, untouched),
+            true => config.is_majority(denied),
+            false => ProductionRules.never_was(config, denied, untouched),
         }
     }
 

@@ -7,62 +7,62 @@
 use quorate::consensus::{Acceptor, Outcome};
 
 use crate::plan::{
-    Mutation, Plan, Sight, blind, create, delete, put, read, renewal, swap, version,
+    ExpectedState, Mutation, Plan, blind, create, delete, put, read, renewal, swap, version,
 };
 use crate::world::Node;
 
 /// Returns all quick plans. Each must pass when no fault is planted.
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = simple();
-    plans.extend(tried_again());
-    plans.extend(tried_again_beside_others());
+    plans.extend(retries());
+    plans.extend(retries_with_interference());
     plans.extend(purged());
     plans.extend(rebuilt());
     plans.extend(versioned_and_legacy());
     for plan in &mut plans {
-        plan.sometimes = sometimes(plan.name);
+        plan.sometimes = expected_states(plan.name);
     }
     plans
 }
 
 /// Returns the states that a plan must reach, so that it does not pass vacuously.
-fn sometimes(name: &str) -> Vec<Sight> {
+fn expected_states(name: &str) -> Vec<ExpectedState> {
     match name {
         "blind put, create" => vec![("the create fails", |_, world| {
-            matches!(world.told(1), Some((Outcome::Mismatch(_), _)))
+            matches!(world.result(1), Some((Outcome::Mismatch(_), _)))
         })],
         "blind put tried again, swap" => vec![
             ("the put takes effect on its second attempt", |_, world| {
-                world.told(0) == Some((&Outcome::Applied, 2))
+                world.result(0) == Some((&Outcome::Applied, 2))
             }),
             ("no replica stores the put, and it is reported as not applied", |_, world| {
-                matches!(world.told(0), Some((Outcome::NotBegun, _)))
+                matches!(world.result(0), Some((Outcome::NotBegun, _)))
             }),
             (
                 "the put is reported as applied after a swap replaced its first attempt",
                 |_, world| {
-                    world.told(0) == Some((&Outcome::Applied, 2))
-                        && world.told(1) == Some((&Outcome::Applied, 1))
+                    world.result(0) == Some((&Outcome::Applied, 2))
+                        && world.result(1) == Some((&Outcome::Applied, 1))
                 },
             ),
         ],
         "create tried again, swap" => {
             vec![("the create loses and is reported as not applied", |_, world| {
-                world.told(0) == Some((&Outcome::NotBegun, 2))
+                world.result(0) == Some((&Outcome::NotBegun, 2))
             })]
         }
         "create tried again, create on two nodes" => {
             vec![("the create loses and is reported as not applied", |_, world| {
-                world.told(0) == Some((&Outcome::NotBegun, 2))
+                world.result(0) == Some((&Outcome::NotBegun, 2))
             })]
         }
         "two versions" => vec![("both versions are applied", |_, world| {
-            let applied = |op| world.told(op).is_some_and(|told| *told.0 == Outcome::Applied);
+            let applied = |op| world.result(op).is_some_and(|result| *result.0 == Outcome::Applied);
             applied(0) && applied(1)
         })],
         "purge, put, delete" => vec![("the tombstone is erased", |_, world| {
             let erased = |node: &Node| node.acceptor == Acceptor::default();
-            world.told(1) == Some((&Outcome::Applied, 1)) && world.nodes.iter().all(erased)
+            world.result(1) == Some((&Outcome::Applied, 1)) && world.nodes.iter().all(erased)
         })],
         _ => vec![],
     }
@@ -100,24 +100,24 @@ fn simple() -> Vec<Plan> {
 }
 
 /// Returns plans with retried writes (R1 to R4).
-fn tried_again() -> Vec<Plan> {
+fn retries() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
-        plan("blind put tried again, swap", &[blind(1).tried_twice(), swap(1, 2)]),
+        plan("blind put tried again, swap", &[blind(1).with_retry(), swap(1, 2)]),
         plan(
             "blind put tried again, swap, blind put",
             &[
-                blind(1).tried_twice(),
+                blind(1).with_retry(),
                 swap(1, 2).reaching(0b011),
                 blind(3).at((2, 2)).after(1).reaching(0b110),
             ],
         ),
         Plan {
-            trail: 0,
+            history_length: 0,
             ..plan(
                 "blind put cut short, read, blind put, short memory",
                 &[
-                    blind(1).cut_short().reaching(0b011),
+                    blind(1).with_timeout().reaching(0b011),
                     read().reaching(0b011),
                     blind(2).at((2, 2)).after(1).reaching(0b011),
                 ],
@@ -128,7 +128,7 @@ fn tried_again() -> Vec<Plan> {
             ..plan(
                 "blind put cut short, anti-entropy, read, blind put",
                 &[
-                    blind(1).cut_short().reaching(0b101),
+                    blind(1).with_timeout().reaching(0b101),
                     read().reaching(0b011),
                     blind(2).at((2, 2)).after(1).reaching(0b110),
                 ],
@@ -139,7 +139,7 @@ fn tried_again() -> Vec<Plan> {
             ..plan(
                 "blind put cut short, read, blind put",
                 &[
-                    blind(1).cut_short(),
+                    blind(1).with_timeout(),
                     read().reaching(0b011),
                     blind(2).at((2, 2)).after(1).reaching(0b110),
                 ],
@@ -149,39 +149,36 @@ fn tried_again() -> Vec<Plan> {
 }
 
 /// Returns retry plans with creates, duplicated requests and short histories.
-fn tried_again_beside_others() -> Vec<Plan> {
+fn retries_with_interference() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
         Plan {
             lineage: 1,
-            ..plan(
-                "create tried again, swap, short lineage",
-                &[create(1).tried_twice(), swap(1, 2)],
-            )
+            ..plan("create tried again, swap, short lineage", &[create(1).with_retry(), swap(1, 2)])
         },
         Plan {
             duplicates: true,
             time_max: 2,
             ..plan(
                 "blind put tried again, swap, duplicates",
-                &[blind(1).tried_twice(), swap(1, 2).reaching(0b011)],
+                &[blind(1).with_retry(), swap(1, 2).reaching(0b011)],
             )
         },
-        plan("create tried again, swap", &[create(1).tried_twice(), swap(1, 2)]),
+        plan("create tried again, swap", &[create(1).with_retry(), swap(1, 2)]),
         plan(
             "create tried again, create on two nodes",
-            &[create(1).tried_twice(), create(3).at((2, 2)).reaching(0b110)],
+            &[create(1).with_retry(), create(3).at((2, 2)).reaching(0b110)],
         ),
         plan(
             "create cut short, blind put on one node",
-            &[create(1).cut_short(), blind(3).at((2, 2)).reaching(0b010)],
+            &[create(1).with_timeout(), blind(3).at((2, 2)).reaching(0b010)],
         ),
         Plan {
-            trail: 0,
+            history_length: 0,
             ..plan(
                 "blind put tried again, swap, blind put, short memory",
                 &[
-                    blind(1).tried_twice(),
+                    blind(1).with_retry(),
                     swap(1, 2).reaching(0b011),
                     blind(3).at((2, 2)).after(1).reaching(0b110),
                 ],
@@ -193,7 +190,7 @@ fn tried_again_beside_others() -> Vec<Plan> {
 /// Returns plans with purges (rule 11, R9).
 fn purged() -> Vec<Plan> {
     let plan = Plan::new("purge, put, delete", &[blind(1), delete().at((2, 2))]);
-    vec![Plan { floor: Some(2), ..plan }]
+    vec![Plan { watermark: Some(2), ..plan }]
 }
 
 /// Returns plans in which a node loses its disk (rule 9).
@@ -212,7 +209,7 @@ fn rebuilt() -> Vec<Plan> {
             time_max: 4,
             ..plan(
                 "a wiped node, create, put tried again",
-                &[create(1).at((3, 3)).reaching(0b101), blind(2).at((2, 2)).tried_twice()],
+                &[create(1).at((3, 3)).reaching(0b101), blind(2).at((2, 2)).with_retry()],
             )
         },
         Plan {
@@ -225,7 +222,7 @@ fn rebuilt() -> Vec<Plan> {
         Plan {
             wiped: true,
             wiped_after: Some(2),
-            floor: Some(2),
+            watermark: Some(2),
             ..plan(
                 "put, read, delete, purge, a wiped node",
                 &[blind(1), read().after(0).reaching(0b110), delete().at((2, 2)).after(1)],
@@ -320,18 +317,21 @@ pub(crate) fn larger_plans() -> Vec<Plan> {
     vec![
         plan(
             "two blind puts cut short, swap",
-            &[blind(1).cut_short().at((1, 2)), blind(2).cut_short(), swap(1, 3)],
+            &[blind(1).with_timeout().at((1, 2)), blind(2).with_timeout(), swap(1, 3)],
         ),
         plan(
             "blind put cut short, swap, blind put, read",
-            &[blind(1).cut_short(), swap(1, 2).at((1, 2)), blind(3).at((1, 2)), read()],
+            &[blind(1).with_timeout(), swap(1, 2).at((1, 2)), blind(3).at((1, 2)), read()],
         ),
         Plan {
             replays: 2,
-            ..plan("blind put cut short, swap, anti-entropy", &[blind(1).cut_short(), swap(1, 2)])
+            ..plan(
+                "blind put cut short, swap, anti-entropy",
+                &[blind(1).with_timeout(), swap(1, 2)],
+            )
         },
         Plan {
-            floor: Some(2),
+            watermark: Some(2),
             replays: 1,
             ..plan(
                 "purge, put, delete, create, anti-entropy",

@@ -16,8 +16,10 @@ use quorate::consensus::{
 use quorate::types::OperationId;
 use stateright::{Model, Property};
 
-use crate::history::{Does, Event, Told, is_linearizable};
-use crate::plan::{Bent, Content, EVERYWHERE, Edit, Mutation, Patience, Plan, Start, node, number};
+use crate::history::{Event, ObservedResult, RegisterOperation, is_linearizable};
+use crate::plan::{
+    ALL_NODES, Content, Edit, FaultyRules, Mutation, Plan, Start, TimeoutMode, node, number,
+};
 
 /// The fence that the faulty fence-based rebuild raises.
 const REBUILT_FENCE: HybridTime = HybridTime(1);
@@ -26,9 +28,9 @@ const REBUILT_FENCE: HybridTime = HybridTime(1);
 const NODES: [u8; 3] = [1, 2, 3];
 
 /// The name of the safety property that every plan must satisfy.
-pub(crate) const NOTHING_BROKEN: &str = "no safety violation";
+pub(crate) const SAFETY_PROPERTY: &str = "no safety violation";
 
-type Coordinator = Proposer<Content, Edit, Bent>;
+type Coordinator = Proposer<Content, Edit, FaultyRules>;
 
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,12 +62,21 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Waiting,
-    Running { coordinator: Coordinator, held: Held, tries: u8, drawn: u64, pause: Option<Pause> },
-    Over { outcome: Outcome<Content>, tries: u8 },
+    Running {
+        coordinator: Coordinator,
+        held: FastReadResponses,
+        attempts: u8,
+        ballot_time: u64,
+        pause: Option<Pause>,
+    },
+    Finished {
+        outcome: Outcome<Content>,
+        attempts: u8,
+    },
 }
 
 /// The responses to a fast read, or `None` for any other operation.
-type Held = Option<BTreeMap<u8, Option<Accepted<Content>>>>;
+type FastReadResponses = Option<BTreeMap<u8, Option<Accepted<Content>>>>;
 
 /// The reason why a coordinator is waiting to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -83,9 +94,9 @@ struct Client {
 }
 
 impl Client {
-    fn told(&self) -> Option<&Outcome<Content>> {
+    fn result(&self) -> Option<&Outcome<Content>> {
         match &self.stage {
-            Stage::Over { outcome, .. } => Some(outcome),
+            Stage::Finished { outcome, .. } => Some(outcome),
             _ => None,
         }
     }
@@ -93,41 +104,41 @@ impl Client {
 
 /// A safety violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Breach {
+pub(crate) enum Violation {
     NotLinearizable,
     TwoValuesOfOneBallot,
-    NoChain,
-    WentBack,
+    BrokenChain,
+    BallotDecreased,
     VersionLost,
 }
 
 /// A state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct World {
+pub(crate) struct ModelState {
     pub(crate) nodes: Vec<Node>,
     clients: Vec<Client>,
     messages: BTreeSet<Arc<Message>>,
     /// The operation whose new messages are delivered next. This reduces the state space, because
     /// the coordinator's last step could equally have happened just before one of those deliveries.
-    urgent: Option<usize>,
+    next_operation: Option<usize>,
     /// The number of nodes that have received anything. The untouched nodes are symmetric, so only
     /// the first of them is explored.
     touched: u8,
     replays: u8,
-    proven: bool,
+    verified: bool,
     wiped: bool,
     /// The number of the latest decided voter configuration.
     decided: u64,
     /// The values that the wiped node has copied from each replica.
     copied: BTreeMap<u8, Option<Accepted<Content>>>,
-    pub(crate) breach: Option<Breach>,
+    pub(crate) violation: Option<Violation>,
 }
 
 /// Whether a response is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum ResponseDelivery {
     Lost,
-    Heard,
+    Delivered,
 }
 
 /// A state transition.
@@ -152,7 +163,7 @@ pub(crate) enum Action {
     /// plan delays responses.
     Deliver {
         message: Arc<Message>,
-        answer: Fate,
+        answer: ResponseDelivery,
     },
     Replay {
         from: u8,
@@ -175,18 +186,18 @@ impl Plan {
         VoterConfig::new(VoterConfigNumber(number), NODES.map(node).into())
     }
 
-    fn ballot(&self, op: usize, tries: u8, time: u64) -> Ballot {
-        let twice = self.broken(Mutation::BallotComesTwice);
+    fn ballot(&self, op: usize, attempts: u8, time: u64) -> Ballot {
+        let twice = self.has_fault(Mutation::BallotComesTwice);
         let name = if twice { 0x10 } else { 0x10 + op as u8 };
-        let (time, serial) = (HybridTime(time), 1 + u64::from(tries));
+        let (time, serial) = (HybridTime(time), 1 + u64::from(attempts));
         Ballot { era: 1, time, node: node(name), boot: 1, serial }
     }
 
-    fn begin(&self, world: &mut World, op: usize, time: u64, electorate: u64) {
+    fn begin(&self, state: &mut ModelState, op: usize, time: u64, electorate: u64) {
         let plan = self.ops[op];
         let id = OperationId::from_bytes([op as u8 + 1; 16]);
-        let electors = Arc::new(Self::electorate(electorate));
-        let mut coordinator = Proposer::new(self.rules(), id, plan.intent, electors);
+        let voters = Arc::new(Self::electorate(electorate));
+        let mut coordinator = Proposer::new(self.rules(), id, plan.intent, voters);
         let ballot = self.ballot(op, 0, time);
         let (step, held) = match plan.start {
             Start::Read => (Step::Wait, Some(BTreeMap::new())),
@@ -196,13 +207,14 @@ impl Plan {
         if held.is_some() {
             let asked = NODES.into_iter().filter(|name| self.reaches(op, *name));
             let asked = asked.map(|to| Arc::new(Message::Read { to, from: op }));
-            world.messages.extend(asked);
+            state.messages.extend(asked);
         }
-        world.clients[op].after = world.over();
-        let stage = Stage::Running { coordinator, held, tries: 1, drawn: time, pause: None };
-        world.clients[op].stage = stage;
-        world.urgent = Some(op);
-        self.follow(world, op, step);
+        state.clients[op].after = state.finished();
+        let stage =
+            Stage::Running { coordinator, held, attempts: 1, ballot_time: time, pause: None };
+        state.clients[op].stage = stage;
+        state.next_operation = Some(op);
+        self.execute_step(state, op, step);
     }
 
     /// Returns whether an operation's requests can reach a node.
@@ -210,29 +222,29 @@ impl Plan {
         self.ops[op].reach & (1 << (name - 1)) != 0
     }
 
-    fn retry(&self, world: &mut World, op: usize, time: u64) {
+    fn retry(&self, state: &mut ModelState, op: usize, time: u64) {
         let blindly = self.ops[op].start == Start::Blind;
-        let Stage::Running { coordinator, held, tries, drawn, pause } =
-            &mut world.clients[op].stage
+        let Stage::Running { coordinator, held, attempts, ballot_time, pause } =
+            &mut state.clients[op].stage
         else {
             return;
         };
-        let ballot = self.ballot(op, *tries, time);
+        let ballot = self.ballot(op, *attempts, time);
         let again = matches!(pause, Some(Pause::Again { opening: RetryMode::AsNew, .. }));
-        (*held, *tries, *drawn, *pause) = (None, *tries + 1, time, None);
+        (*held, *attempts, *ballot_time, *pause) = (None, *attempts + 1, time, None);
         let step = match again && blindly {
             true => coordinator.write_blind(ballot),
             false => coordinator.prepare(ballot),
         };
-        world.urgent = Some(op);
-        self.follow(world, op, step);
+        state.next_operation = Some(op);
+        self.execute_step(state, op, step);
     }
 
     /// Handles one node's response to a fast read. The read may return a value that a majority
     /// holds, and otherwise falls back to a Paxos round (rule 5).
-    fn read(&self, world: &mut World, op: usize, from: u8) {
-        let place = &world.nodes[usize::from(from - 1)];
-        let Stage::Running { held: Some(held), tries, pause, .. } = &mut world.clients[op].stage
+    fn read(&self, state: &mut ModelState, op: usize, from: u8) {
+        let place = &state.nodes[usize::from(from - 1)];
+        let Stage::Running { held: Some(held), attempts, pause, .. } = &mut state.clients[op].stage
         else {
             return;
         };
@@ -241,7 +253,7 @@ impl Plan {
         }
         held.insert(from, place.acceptor.standing(&place.ground).cloned());
         let most = majority(NODES.len());
-        let needed = if self.broken(Mutation::FastReadOfTheGreatest) { 1 } else { most };
+        let needed = if self.has_fault(Mutation::FastReadOfTheGreatest) { 1 } else { most };
         let ballot = |held: &Option<Accepted<Content>>| held.as_ref().map(|held| held.ballot);
         let alike = |one: &&Option<Accepted<Content>>| {
             held.values().filter(|other| ballot(other) == ballot(one)).count() >= needed
@@ -250,7 +262,7 @@ impl Plan {
             Some(read) => {
                 let cell = read.as_ref().map_or(RegisterValue::NOTHING, |read| read.cell.clone());
                 let outcome = Outcome::Read(ObservedValue { ballot: ballot(read), cell });
-                world.clients[op].stage = Stage::Over { outcome, tries: *tries };
+                state.clients[op].stage = Stage::Finished { outcome, attempts: *attempts };
             }
             None if held.len() >= most => *pause = Some(Pause::Mixed),
             None => {}
@@ -258,8 +270,8 @@ impl Plan {
     }
 
     /// Acts as the driver and executes the proposer's next step.
-    fn follow(&self, world: &mut World, op: usize, step: Step<Content>) {
-        let Stage::Running { pause, tries, .. } = &mut world.clients[op].stage else {
+    fn execute_step(&self, state: &mut ModelState, op: usize, step: Step<Content>) {
+        let Stage::Running { pause, attempts, .. } = &mut state.clients[op].stage else {
             return;
         };
         match step {
@@ -272,74 +284,86 @@ impl Plan {
                 for name in NODES.into_iter().filter(|name| self.reaches(op, *name)) {
                     let asked = asked.clone();
                     let request = Message::Request { to: name, from: Some(op), asked };
-                    world.messages.insert(Arc::new(request));
+                    state.messages.insert(Arc::new(request));
                 }
             }
             Step::Done(outcome) => {
-                world.clients[op].stage = Stage::Over { outcome, tries: *tries };
+                state.clients[op].stage = Stage::Finished { outcome, attempts: *attempts };
             }
         }
     }
 
-    fn deliver(&self, world: &mut World, message: &Arc<Message>, fate: Fate) {
+    fn deliver(&self, state: &mut ModelState, message: &Arc<Message>, delivery: ResponseDelivery) {
         if !self.duplicates {
-            world.messages.remove(message);
+            state.messages.remove(message);
         }
         match &**message {
-            Message::Answer { to, from, answer } => self.hear(world, *to, *from, answer.clone()),
+            Message::Answer { to, from, answer } => {
+                self.deliver_response(state, *to, *from, answer.clone())
+            }
             Message::Read { to, from } => {
-                world.touched = world.touched.max(*to);
-                self.read(world, *from, *to);
+                state.touched = state.touched.max(*to);
+                self.read(state, *from, *to);
             }
             Message::Request { to, from, asked } => {
-                world.touched = world.touched.max(*to);
-                let Some(answer) = self.ask(world, *to, *from, asked.clone()) else { return };
-                if let (Some(op), Fate::Lost) = (*from, fate)
-                    && self.broken(Mutation::SilenceTakenForUnsent)
-                    && let Stage::Running { coordinator, .. } = &mut world.clients[op].stage
+                state.touched = state.touched.max(*to);
+                let Some(answer) = self.handle_request(state, *to, *from, asked.clone()) else {
+                    return;
+                };
+                if let (Some(op), ResponseDelivery::Lost) = (*from, delivery)
+                    && self.has_fault(Mutation::SilenceTakenForUnsent)
+                    && let Stage::Running { coordinator, .. } = &mut state.clients[op].stage
                 {
                     let step = coordinator.unsent(node(*to));
-                    return self.follow(world, op, step);
+                    return self.execute_step(state, op, step);
                 }
-                let Some(from) = from.filter(|_| fate == Fate::Heard) else { return };
+                let Some(from) = from.filter(|_| delivery == ResponseDelivery::Delivered) else {
+                    return;
+                };
                 match self.delayed {
                     true => {
                         let answer = Message::Answer { to: from, from: *to, answer };
-                        world.messages.insert(Arc::new(answer));
+                        state.messages.insert(Arc::new(answer));
                     }
-                    false => self.hear(world, from, *to, answer),
+                    false => self.deliver_response(state, from, *to, answer),
                 }
             }
         }
     }
 
-    fn hear(&self, world: &mut World, op: usize, from: u8, answer: AcceptorResponse<Content>) {
-        if let Stage::Running { coordinator, .. } = &mut world.clients[op].stage {
+    fn deliver_response(
+        &self,
+        state: &mut ModelState,
+        op: usize,
+        from: u8,
+        answer: AcceptorResponse<Content>,
+    ) {
+        if let Stage::Running { coordinator, .. } = &mut state.clients[op].stage {
             let step = coordinator.handle(node(from), answer);
-            self.follow(world, op, step);
+            self.execute_step(state, op, step);
         }
     }
 
     /// Runs a request on one node. Returns the response, or `None` if it must wait for an fsync.
-    fn ask(
+    fn handle_request(
         &self,
-        world: &mut World,
+        state: &mut ModelState,
         to: u8,
         from: Option<usize>,
         asked: AcceptorRequest<Content>,
     ) -> Option<AcceptorResponse<Content>> {
         let rules = self.rules();
-        let place = &mut world.nodes[usize::from(to - 1)];
+        let place = &mut state.nodes[usize::from(to - 1)];
         // A node that is behind learns the decided voter configuration before it responds (rule
         // 12).
         place.ground.electorate = place.ground.electorate.max(asked.electorate);
         let lost = match &asked.request {
-            Request::Prepare { .. } => self.broken(Mutation::PromiseNotStored),
-            Request::Accept { .. } => self.broken(Mutation::AcceptNotStored),
+            Request::Prepare { .. } => self.has_fault(Mutation::PromiseNotStored),
+            Request::Accept { .. } => self.has_fault(Mutation::AcceptNotStored),
         };
-        let shown = self.broken(Mutation::ReadShowsWhatIsNotStored);
+        let shown = self.has_fault(Mutation::ReadShowsWhatIsNotStored);
         let before = place.acceptor.clone();
-        let forced = from.is_none() && self.broken(Mutation::ReplayIgnoresPromise);
+        let forced = from.is_none() && self.has_fault(Mutation::ReplayIgnoresPromise);
         let effect = match forced {
             true => self.force(place, asked),
             false => place.acceptor.handle(&rules, &place.ground, asked),
@@ -360,7 +384,7 @@ impl Plan {
             place.rows |= 1 << content.0;
         }
         if now.0 < was.0 || now.1 < was.1 || Some(now.0) < now.1 {
-            world.breach.get_or_insert(Breach::WentBack);
+            state.violation.get_or_insert(Violation::BallotDecreased);
         }
         if stores && (lost || shown) {
             place.disk.get_or_insert(before);
@@ -377,46 +401,46 @@ impl Plan {
     }
 
     /// Applies an action that is not part of a client operation.
-    fn tend(&self, world: &mut World, action: &Action) -> Option<()> {
+    fn apply_background_action(&self, state: &mut ModelState, action: &Action) -> Option<()> {
         let at = |name: u8| usize::from(name - 1);
         match *action {
             Action::Sync(name) => {
-                world.nodes[at(name)].disk = None;
-                for (op, answer) in std::mem::take(&mut world.nodes[at(name)].held) {
-                    self.hear(world, op, name, answer);
+                state.nodes[at(name)].disk = None;
+                for (op, answer) in std::mem::take(&mut state.nodes[at(name)].held) {
+                    self.deliver_response(state, op, name, answer);
                 }
             }
             Action::Crash(name) => {
-                world.nodes[at(name)].held.clear();
-                let disk = world.nodes[at(name)].disk.take()?;
-                world.nodes[at(name)].acceptor = disk;
+                state.nodes[at(name)].held.clear();
+                let disk = state.nodes[at(name)].disk.take()?;
+                state.nodes[at(name)].acceptor = disk;
             }
             Action::Fence(name) => {
-                world.nodes[at(name)].ground.fence = HybridTime(self.floor?);
-                world.touched = world.touched.max(name);
+                state.nodes[at(name)].ground.fence = HybridTime(self.watermark?);
+                state.touched = state.touched.max(name);
             }
-            Action::Prove => world.proven = true,
-            Action::Purge(name) => self.purge(world, name, self.floor?),
-            Action::Decide => world.decided += 1,
-            Action::Learn(name) if self.broken(Mutation::RebuiltByFence) => {
-                world.nodes[at(name)].ground.fence = REBUILT_FENCE;
+            Action::Prove => state.verified = true,
+            Action::Purge(name) => self.purge(state, name, self.watermark?),
+            Action::Decide => state.decided += 1,
+            Action::Learn(name) if self.has_fault(Mutation::RebuiltByFence) => {
+                state.nodes[at(name)].ground.fence = REBUILT_FENCE;
             }
             Action::Learn(name) => {
-                world.nodes[at(name)].ground.electorate = VoterConfigNumber(world.decided);
+                state.nodes[at(name)].ground.electorate = VoterConfigNumber(state.decided);
             }
             Action::Wipe => {
-                world.wiped = true;
-                let voting = self.broken(Mutation::WipedVotes);
+                state.wiped = true;
+                let voting = self.has_fault(Mutation::WipedVotes);
                 let memory = if voting { VoteMemory::Whole } else { VoteMemory::Lost };
                 let ground = PartitionVoteState { memory, ..self.ground() };
                 let acceptor = Acceptor::default();
-                world.nodes[0] = Node { ground, acceptor, rows: 0, disk: None, held: Vec::new() };
+                state.nodes[0] = Node { ground, acceptor, rows: 0, disk: None, held: Vec::new() };
             }
-            Action::Rebuild => self.rebuild(world),
+            Action::Rebuild => self.rebuild(state),
             Action::Copy(name) => {
-                let node = &world.nodes[at(name)];
+                let node = &state.nodes[at(name)];
                 let standing = node.acceptor.standing(&node.ground).cloned();
-                world.copied.insert(name, standing);
+                state.copied.insert(name, standing);
             }
             Action::Begin { .. }
             | Action::Retry { .. }
@@ -440,73 +464,73 @@ impl Plan {
         place.acceptor.handle(&rules, &place.ground, asked)
     }
 
-    fn purge(&self, world: &mut World, name: u8, floor: u64) {
-        world.touched = world.touched.max(name);
-        let alone = self.broken(Mutation::FloorRaisedAlone);
-        let node = &mut world.nodes[usize::from(name - 1)];
-        let floor = HybridTime(floor);
+    fn purge(&self, state: &mut ModelState, name: u8, watermark: u64) {
+        state.touched = state.touched.max(name);
+        let alone = self.has_fault(Mutation::FloorRaisedAlone);
+        let node = &mut state.nodes[usize::from(name - 1)];
+        let watermark = HybridTime(watermark);
         if alone {
-            node.ground.fence = node.ground.fence.max(floor);
+            node.ground.fence = node.ground.fence.max(watermark);
         }
-        node.ground.purged = floor;
+        node.ground.purged = watermark;
         if node.acceptor.standing(&node.ground).is_none() {
             node.acceptor.lose();
-            if node.acceptor.promised().time <= floor {
+            if node.acceptor.promised().time <= watermark {
                 node.acceptor = Acceptor::default();
             }
         }
     }
 
-    fn may_purge(&self, world: &World) -> bool {
-        world.proven
-            || self.broken(Mutation::FloorRaisedAlone)
-            || self.broken(Mutation::PurgeWithoutProof) && world.all_fenced()
+    fn may_purge(&self, state: &ModelState) -> bool {
+        state.verified
+            || self.has_fault(Mutation::FloorRaisedAlone)
+            || self.has_fault(Mutation::PurgeWithoutProof) && state.all_fenced()
     }
 
-    fn may_prove(&self, world: &World, floor: u64) -> bool {
-        let fenced = world.all_fenced() || self.broken(Mutation::ProofBeforeFence);
+    fn may_prove(&self, state: &ModelState, watermark: u64) -> bool {
+        let fenced = state.all_fenced() || self.has_fault(Mutation::ProofBeforeFence);
         let held = |node: &Node| node.acceptor.accepted().map(|at| at.ballot);
-        let old = world.nodes.iter().filter_map(held).find(|at| at.time.0 <= floor);
-        let whole = world.nodes.iter().all(|node| node.ground.memory == VoteMemory::Whole);
-        !world.proven
+        let old = state.nodes.iter().filter_map(held).find(|at| at.time.0 <= watermark);
+        let whole = state.nodes.iter().all(|node| node.ground.memory == VoteMemory::Whole);
+        !state.verified
             && whole
             && fenced
-            && world.nodes.iter().all(|node| old.is_none() || held(node) == old)
+            && state.nodes.iter().all(|node| old.is_none() || held(node) == old)
     }
 
     /// Returns whether a new voter configuration may be decided for the wiped node.
-    fn may_decide(&self, world: &World) -> bool {
-        world.wiped && world.decided == 1 && !self.broken(Mutation::RebuiltByFence)
+    fn may_decide(&self, state: &ModelState) -> bool {
+        state.wiped && state.decided == 1 && !self.has_fault(Mutation::RebuiltByFence)
     }
 
     /// Merges the copied values into the wiped node and restores its vote.
-    fn rebuild(&self, world: &mut World) {
-        let copied = std::mem::take(&mut world.copied).into_values().flatten();
+    fn rebuild(&self, state: &mut ModelState) {
+        let copied = std::mem::take(&mut state.copied).into_values().flatten();
         let held = copied.max_by_key(|held| held.ballot);
         let theirs = held.as_ref().map(|held| held.ballot);
-        let number = VoterConfigNumber(world.decided);
-        world.nodes[0].ground.electorate = world.nodes[0].ground.electorate.max(number);
+        let number = VoterConfigNumber(state.decided);
+        state.nodes[0].ground.electorate = state.nodes[0].ground.electorate.max(number);
         if let Some(Accepted { ballot, cell }) = held {
             let request = Request::Accept { ballot, cell };
-            let electorate = world.nodes[0].ground.electorate;
-            self.ask(world, 1, None, AcceptorRequest { electorate, request });
+            let electorate = state.nodes[0].ground.electorate;
+            self.handle_request(state, 1, None, AcceptorRequest { electorate, request });
         }
-        if !self.broken(Mutation::RebuiltWithoutFloor) {
-            self.take_floor(world, theirs);
+        if !self.has_fault(Mutation::RebuiltWithoutFloor) {
+            self.copy_watermarks(state, theirs);
         }
-        world.nodes[0].ground.memory = VoteMemory::Whole;
-        if self.broken(Mutation::RebuiltByFence) {
-            world.nodes[0].ground.fence = REBUILT_FENCE;
+        state.nodes[0].ground.memory = VoteMemory::Whole;
+        if self.has_fault(Mutation::RebuiltByFence) {
+            state.nodes[0].ground.fence = REBUILT_FENCE;
         }
     }
 
     /// Copies the other nodes' fence and purge watermark to the wiped node, and erases its value if
     /// they have purged it (rule 11).
-    fn take_floor(&self, world: &mut World, theirs: Option<Ballot>) {
-        let of = |place: usize| world.nodes[place].ground;
+    fn copy_watermarks(&self, state: &mut ModelState, theirs: Option<Ballot>) {
+        let of = |place: usize| state.nodes[place].ground;
         let fence = of(1).fence.max(of(2).fence);
         let purged = of(1).purged.max(of(2).purged);
-        let own = &mut world.nodes[0];
+        let own = &mut state.nodes[0];
         own.ground = PartitionVoteState { fence, purged, ..own.ground };
         let old = own.acceptor.accepted().is_some_and(|held| held.ballot.time <= purged);
         if old && theirs.is_none() {
@@ -536,58 +560,60 @@ impl Plan {
         written.map(held).to_vec()
     }
 
-    fn wipe_actions(&self, world: &World, actions: &mut Vec<Action>) {
+    fn wipe_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         if !self.wiped {
             return;
         }
-        if !world.wiped {
-            let over = |op: usize| matches!(world.clients[op].stage, Stage::Over { .. });
-            if self.wiped_after.is_none_or(over) {
+        if !state.wiped {
+            let finished = |op: usize| matches!(state.clients[op].stage, Stage::Finished { .. });
+            if self.wiped_after.is_none_or(finished) {
                 actions.push(Action::Wipe);
             }
             return;
         }
-        let fences = self.broken(Mutation::RebuiltByFence);
+        let fences = self.has_fault(Mutation::RebuiltByFence);
         for name in [2, 3] {
-            let place = &world.nodes[usize::from(name - 1)];
-            let behind = place.ground.electorate.0 < world.decided;
+            let place = &state.nodes[usize::from(name - 1)];
+            let behind = place.ground.electorate.0 < state.decided;
             if behind && !fences || fences && place.ground.fence < REBUILT_FENCE {
                 actions.push(Action::Learn(name));
-            } else if world.nodes[0].ground.memory == VoteMemory::Lost
-                && !world.copied.contains_key(&name)
-                && (world.decided == 2 || fences)
+            } else if state.nodes[0].ground.memory == VoteMemory::Lost
+                && !state.copied.contains_key(&name)
+                && (state.decided == 2 || fences)
             {
                 actions.push(Action::Copy(name));
             }
-            if behind && self.broken(Mutation::RebuiltTooSoon) && !world.copied.contains_key(&name)
+            if behind
+                && self.has_fault(Mutation::RebuiltTooSoon)
+                && !state.copied.contains_key(&name)
             {
                 actions.push(Action::Copy(name));
             }
         }
-        let needed = if self.broken(Mutation::RebuiltFromOne) { 1 } else { 2 };
-        let lost = world.nodes[0].ground.memory == VoteMemory::Lost;
-        if lost && world.copied.len() >= needed {
+        let needed = if self.has_fault(Mutation::RebuiltFromOne) { 1 } else { 2 };
+        let lost = state.nodes[0].ground.memory == VoteMemory::Lost;
+        if lost && state.copied.len() >= needed {
             actions.push(Action::Rebuild);
         }
     }
 
-    fn op_actions(&self, world: &World, op: usize, actions: &mut Vec<Action>) {
-        let (client, plan) = (&world.clients[op], self.ops[op]);
+    fn op_actions(&self, state: &ModelState, op: usize, actions: &mut Vec<Action>) {
+        let (client, plan) = (&state.clients[op], self.ops[op]);
         match &client.stage {
             Stage::Waiting => {
                 let ready = plan.after.is_none_or(|earlier| {
-                    matches!(world.clients[earlier].stage, Stage::Over { .. })
+                    matches!(state.clients[earlier].stage, Stage::Finished { .. })
                 });
-                for electorate in (1..=world.decided).filter(|_| ready) {
+                for electorate in (1..=state.decided).filter(|_| ready) {
                     let timed = !matches!(plan.start, Start::Read);
                     let times = if timed { plan.times.0..=plan.times.1 } else { 0..=0 };
                     actions.extend(times.map(|time| Action::Begin { op, time, electorate }));
                 }
             }
-            Stage::Running { tries, drawn, pause, .. } => {
+            Stage::Running { attempts, ballot_time, pause, .. } => {
                 let above = match pause {
                     None => {
-                        if plan.patience == Patience::Short && *tries < plan.tries {
+                        if plan.timeout_mode == TimeoutMode::AnyTime && *attempts < plan.tries {
                             actions.push(Action::TimeOut { op });
                         }
                         return;
@@ -595,27 +621,27 @@ impl Plan {
                     Some(Pause::Mixed) => 0,
                     Some(Pause::Again { above, .. }) => *above,
                 };
-                let least = above.max(*drawn) + 1;
-                let may = *tries < plan.tries || matches!(pause, Some(Pause::Mixed));
+                let least = above.max(*ballot_time) + 1;
+                let may = *attempts < plan.tries || matches!(pause, Some(Pause::Mixed));
                 let times = least..=self.time_max;
                 actions.extend(times.filter(|_| may).map(|time| Action::Retry { op, time }));
-                if plan.does() != Does::Read {
+                if plan.register_operation() != RegisterOperation::Read {
                     actions.push(Action::Stop { op });
                 }
             }
-            Stage::Over { .. } => {}
+            Stage::Finished { .. } => {}
         }
     }
 
     /// Adds an action for every deliverable message, optionally limited to one operation.
-    fn deliveries(&self, world: &World, only: Option<usize>, actions: &mut Vec<Action>) {
-        for message in &world.messages {
+    fn deliveries(&self, state: &ModelState, only: Option<usize>, actions: &mut Vec<Action>) {
+        for message in &state.messages {
             let wanted = match &**message {
                 Message::Request { to, from, .. } => {
-                    (only.is_none() || *from == only) && self.may_touch(world, *to)
+                    (only.is_none() || *from == only) && self.may_touch(state, *to)
                 }
                 Message::Read { to, from } => {
-                    (only.is_none() || Some(*from) == only) && self.may_touch(world, *to)
+                    (only.is_none() || Some(*from) == only) && self.may_touch(state, *to)
                 }
                 Message::Answer { .. } => only.is_none(),
             };
@@ -623,9 +649,9 @@ impl Plan {
                 continue;
             }
             let deliver = |answer| Action::Deliver { message: Arc::clone(message), answer };
-            actions.push(deliver(Fate::Heard));
+            actions.push(deliver(ResponseDelivery::Delivered));
             if !self.delayed && self.loses(message) {
-                actions.push(deliver(Fate::Lost));
+                actions.push(deliver(ResponseDelivery::Lost));
             }
         }
     }
@@ -644,77 +670,77 @@ impl Plan {
 
     /// Applies the symmetry reduction: of several equivalent nodes, only the first may be touched
     /// next.
-    fn may_touch(&self, world: &World, name: u8) -> bool {
-        let alike = !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == EVERYWHERE);
-        !alike || name <= world.touched + 1
+    fn may_touch(&self, state: &ModelState, name: u8) -> bool {
+        let alike = !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == ALL_NODES);
+        !alike || name <= state.touched + 1
     }
 
-    fn upkeep_actions(&self, world: &World, actions: &mut Vec<Action>) {
+    fn background_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         for name in NODES {
-            let node = &world.nodes[usize::from(name - 1)];
-            if !self.may_touch(world, name) {
+            let node = &state.nodes[usize::from(name - 1)];
+            if !self.may_touch(state, name) {
                 continue;
             }
             if node.disk.is_some() {
                 actions.extend([Action::Sync(name), Action::Crash(name)]);
             }
-            if let Some(floor) = self.floor {
-                if node.ground.fence.0 < floor && !self.broken(Mutation::FloorRaisedAlone) {
+            if let Some(watermark) = self.watermark {
+                if node.ground.fence.0 < watermark && !self.has_fault(Mutation::FloorRaisedAlone) {
                     actions.push(Action::Fence(name));
                 }
                 let whole = node.ground.memory == VoteMemory::Whole;
-                if node.ground.purged.0 < floor && whole && self.may_purge(world) {
+                if node.ground.purged.0 < watermark && whole && self.may_purge(state) {
                     actions.push(Action::Purge(name));
                 }
             }
         }
-        if self.floor.is_some_and(|floor| self.may_prove(world, floor)) {
+        if self.watermark.is_some_and(|watermark| self.may_prove(state, watermark)) {
             actions.push(Action::Prove);
         }
-        if self.may_decide(world) {
+        if self.may_decide(state) {
             actions.push(Action::Decide);
         }
-        self.wipe_actions(world, actions);
+        self.wipe_actions(state, actions);
     }
 
-    fn replay_actions(&self, world: &World, actions: &mut Vec<Action>) {
+    fn replay_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         let held =
-            |name: u8| world.nodes[usize::from(name - 1)].acceptor.accepted().map(|at| at.ballot);
+            |name: u8| state.nodes[usize::from(name - 1)].acceptor.accepted().map(|at| at.ballot);
         for (from, to) in NODES.into_iter().flat_map(|from| NODES.map(|to| (from, to))) {
-            if world.replays > 0 && held(from) > held(to) {
+            if state.replays > 0 && held(from) > held(to) {
                 actions.push(Action::Replay { from, to });
             }
         }
     }
 
-    fn replay(&self, world: &mut World, from: u8, to: u8) {
-        world.replays -= 1;
-        let node = &world.nodes[usize::from(from - 1)];
+    fn replay(&self, state: &mut ModelState, from: u8, to: u8) {
+        state.replays -= 1;
+        let node = &state.nodes[usize::from(from - 1)];
         if let Some(held) = node.acceptor.accepted() {
             let (ballot, cell) = (held.ballot, held.cell.clone());
             let request = Request::Accept { ballot, cell };
             let asked = AcceptorRequest { electorate: node.ground.electorate, request };
-            world.messages.insert(Arc::new(Message::Request { to, from: None, asked }));
+            state.messages.insert(Arc::new(Message::Request { to, from: None, asked }));
         }
     }
 
     /// Drops messages that can no longer affect the state.
-    fn tidy(&self, world: &mut World) {
-        let (nodes, clients) = (&world.nodes, &world.clients);
+    fn drop_irrelevant_messages(&self, state: &mut ModelState) {
+        let (nodes, clients) = (&state.nodes, &state.clients);
         let rules = self.rules();
-        let over = |op: usize| matches!(clients[op].stage, Stage::Over { .. });
+        let finished = |op: usize| matches!(clients[op].stage, Stage::Finished { .. });
         let reads = |op: usize| matches!(clients[op].stage, Stage::Running { held: Some(_), .. });
-        world.messages.retain(|message| match &**message {
-            Message::Answer { to, .. } => !over(*to),
+        state.messages.retain(|message| match &**message {
+            Message::Answer { to, .. } => !finished(*to),
             Message::Read { from, .. } => reads(*from),
             Message::Request { to, from, asked } => {
                 let place = &nodes[usize::from(*to - 1)];
                 if asked.electorate > place.ground.electorate
-                    || !from.is_none_or(over)
-                    || self.broken(Mutation::FenceForgotten)
-                    || self.broken(Mutation::ReplayIgnoresPromise)
+                    || !from.is_none_or(finished)
+                    || self.has_fault(Mutation::FenceForgotten)
+                    || self.has_fault(Mutation::ReplayIgnoresPromise)
                     || place.disk.is_some()
-                    || self.wiped && !world.wiped && *to == 1
+                    || self.wiped && !state.wiped && *to == 1
                 {
                     return true;
                 }
@@ -726,57 +752,61 @@ impl Plan {
     }
 }
 
-impl World {
+impl ModelState {
     fn all_fenced(&self) -> bool {
         let least = self.nodes.iter().map(|node| node.ground.fence).min();
         least.is_some_and(|fence| fence > HybridTime(0))
     }
 
     /// Returns a bit mask of the operations that finished with a definite outcome.
-    fn over(&self) -> u16 {
-        let certain = |client: &Client| matches!(&client.stage, Stage::Over { outcome, .. } if *outcome != Outcome::Unknown);
+    fn finished(&self) -> u16 {
+        let certain = |client: &Client| matches!(&client.stage, Stage::Finished { outcome, .. } if *outcome != Outcome::Unknown);
         let clients = self.clients.iter().enumerate().filter(|(_, client)| certain(client));
         clients.fold(0, |mask, (op, _)| mask | 1 << op)
     }
 
     /// Checks that the returned results are linearizable together with a new read from any
     /// majority.
-    fn judge(&mut self, plan: &Plan) {
-        let told = |client: &Client| match &client.stage {
-            Stage::Waiting => Told::Nothing,
-            Stage::Running { .. } => Told::Open,
-            Stage::Over { outcome, .. } => match outcome {
-                Outcome::Applied => Told::Applied,
+    fn check_linearizability(&mut self, plan: &Plan) {
+        let result = |client: &Client| match &client.stage {
+            Stage::Waiting => ObservedResult::NoEffect,
+            Stage::Running { .. } => ObservedResult::Unknown,
+            Stage::Finished { outcome, .. } => match outcome {
+                Outcome::Applied => ObservedResult::Applied,
                 Outcome::Mismatch(seen) | Outcome::Read(seen) => {
-                    Told::Saw(number(seen.cell.content))
+                    ObservedResult::Saw(number(seen.cell.content))
                 }
-                Outcome::Unknown => Told::Open,
-                Outcome::NotBegun => Told::Nothing,
+                Outcome::Unknown => ObservedResult::Unknown,
+                Outcome::NotBegun => ObservedResult::NoEffect,
             },
         };
         let events = plan.ops.iter().zip(&self.clients).map(|(op, client)| {
-            let told = match (told(client), op.intent) {
-                (Told::Open, Intent::Read | Intent::Renew) => Told::Nothing,
-                (told, _) => told,
+            let result = match (result(client), op.intent) {
+                (ObservedResult::Unknown, Intent::Read | Intent::Renew) => ObservedResult::NoEffect,
+                (result, _) => result,
             };
-            Event { does: op.does(), told, after: client.after }
+            Event { operation: op.register_operation(), result, after: client.after }
         });
         let mut history: Vec<Event> = events.collect();
-        let reads = self.hidden_reads();
-        let after = self.over();
-        let fine = reads.into_iter().all(|saw| {
-            history.push(Event { does: Does::Read, told: Told::Saw(saw), after });
-            let fine = is_linearizable(&history);
+        let reads = self.possible_reads();
+        let after = self.finished();
+        let is_ok = reads.into_iter().all(|saw| {
+            history.push(Event {
+                operation: RegisterOperation::Read,
+                result: ObservedResult::Saw(saw),
+                after,
+            });
+            let is_ok = is_linearizable(&history);
             history.pop();
-            fine
+            is_ok
         });
-        if !fine {
-            self.breach.get_or_insert(Breach::NotLinearizable);
+        if !is_ok {
+            self.violation.get_or_insert(Violation::NotLinearizable);
         }
     }
 
     /// Returns the values that a new Paxos round could read now, across all majorities.
-    fn hidden_reads(&self) -> BTreeSet<u8> {
+    fn possible_reads(&self) -> BTreeSet<u8> {
         let mut found = BTreeSet::new();
         for absent in 0..self.nodes.len() {
             let voters = self.nodes.iter().enumerate().filter(|(at, _)| *at != absent);
@@ -791,7 +821,7 @@ impl World {
     }
 
     /// Checks P2 and P3 on the acceptors' current values and histories.
-    fn judge_chain(&mut self) {
+    fn check_chain(&mut self) {
         let mut accepted: Vec<(Ballot, u8, &quorate::consensus::Lineage)> = Vec::new();
         let mut two = false;
         for node in &self.nodes {
@@ -820,15 +850,15 @@ impl World {
         };
         let chain = accepted.windows(2).all(follows);
         if two {
-            self.breach.get_or_insert(Breach::TwoValuesOfOneBallot);
+            self.violation.get_or_insert(Violation::TwoValuesOfOneBallot);
         } else if !chain {
-            self.breach.get_or_insert(Breach::NoChain);
+            self.violation.get_or_insert(Violation::BrokenChain);
         }
     }
 
     /// Checks R7: every ancestor of a chosen version is on a majority, either as the current value
     /// or as a row, but never as both on one node.
-    fn judge_versions(&mut self, plan: &Plan) {
+    fn check_versions(&mut self, plan: &Plan) {
         let current = |node: &Node| node.acceptor.accepted().and_then(|at| at.cell.content);
         let holds = |node: &Node, content: u8| {
             number(current(node)) == content || node.rows & 1 << content != 0
@@ -845,7 +875,7 @@ impl World {
             }
             for (op, planned) in plan.ops.iter().enumerate() {
                 let id = OperationId::from_bytes([op as u8 + 1; 16]);
-                if let Does::Write(content) = planned.does()
+                if let RegisterOperation::Write(content) = planned.register_operation()
                     && accepted.cell.lineage.contains(id)
                 {
                     lost |= self.nodes.iter().filter(|node| holds(node, content)).count() < 2;
@@ -853,24 +883,24 @@ impl World {
             }
         }
         if lost {
-            self.breach.get_or_insert(Breach::VersionLost);
+            self.violation.get_or_insert(Violation::VersionLost);
         }
     }
 
     /// Returns an operation's final outcome and its number of attempts.
-    pub(crate) fn told(&self, op: usize) -> Option<(&Outcome<Content>, u8)> {
+    pub(crate) fn result(&self, op: usize) -> Option<(&Outcome<Content>, u8)> {
         match &self.clients[op].stage {
-            Stage::Over { outcome, tries, .. } => Some((outcome, *tries)),
+            Stage::Finished { outcome, attempts, .. } => Some((outcome, *attempts)),
             _ => None,
         }
     }
 }
 
 impl Model for Plan {
-    type State = World;
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<World> {
+    fn init_states(&self) -> Vec<ModelState> {
         let node = |acceptor| {
             let held = Vec::new();
             Node { ground: self.ground(), acceptor, rows: 0, disk: None, held }
@@ -878,99 +908,100 @@ impl Model for Plan {
         let waiting = Client { after: 0, stage: Stage::Waiting };
         let mut clients = vec![waiting; self.ops.len()];
         if self.legacy {
-            clients[0].stage = Stage::Over { outcome: Outcome::Applied, tries: 0 };
+            clients[0].stage = Stage::Finished { outcome: Outcome::Applied, attempts: 0 };
         }
-        vec![World {
+        vec![ModelState {
             nodes: self.acceptors().into_iter().map(node).collect(),
             clients,
             messages: BTreeSet::new(),
-            urgent: None,
+            next_operation: None,
             touched: 0,
             replays: self.replays,
-            proven: false,
+            verified: false,
             wiped: false,
             decided: 1,
             copied: BTreeMap::new(),
-            breach: None,
+            violation: None,
         }]
     }
 
-    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        if world.breach.is_some() {
+    fn actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
+        if state.violation.is_some() {
             return;
         }
-        if let Some(op) = world.urgent {
-            self.op_actions(world, op, actions);
-            self.deliveries(world, Some(op), actions);
+        if let Some(op) = state.next_operation {
+            self.op_actions(state, op, actions);
+            self.deliveries(state, Some(op), actions);
             return;
         }
         for op in 0..self.ops.len() {
-            self.op_actions(world, op, actions);
+            self.op_actions(state, op, actions);
         }
-        self.deliveries(world, None, actions);
-        self.upkeep_actions(world, actions);
-        self.replay_actions(world, actions);
+        self.deliveries(state, None, actions);
+        self.background_actions(state, actions);
+        self.replay_actions(state, actions);
     }
 
-    fn next_state(&self, before: &World, action: Action) -> Option<World> {
-        let mut world = before.clone();
+    fn next_state(&self, before: &ModelState, action: Action) -> Option<ModelState> {
+        let mut state = before.clone();
         match action {
-            Action::Begin { op, time, electorate } => self.begin(&mut world, op, time, electorate),
-            Action::Retry { op, time } => self.retry(&mut world, op, time),
+            Action::Begin { op, time, electorate } => self.begin(&mut state, op, time, electorate),
+            Action::Retry { op, time } => self.retry(&mut state, op, time),
             Action::Stop { op } | Action::TimeOut { op } => {
                 let stops = matches!(action, Action::Stop { .. });
-                let Stage::Running { coordinator, .. } = &mut world.clients[op].stage else {
+                let Stage::Running { coordinator, .. } = &mut state.clients[op].stage else {
                     return None;
                 };
-                world.urgent = (!stops).then_some(op);
+                state.next_operation = (!stops).then_some(op);
                 let step = match stops {
                     true => Step::Done(coordinator.give_up()),
                     false => coordinator.time_out(),
                 };
                 // An unknown outcome is equivalent to no response, unless another operation waits
                 // for this one.
-                let told = Step::Done(Outcome::Unknown);
-                if step == told && !self.ops.iter().any(|other| other.after == Some(op)) {
+                let result = Step::Done(Outcome::Unknown);
+                if step == result && !self.ops.iter().any(|other| other.after == Some(op)) {
                     return None;
                 }
-                self.follow(&mut world, op, step);
+                self.execute_step(&mut state, op, step);
             }
             Action::Deliver { message, answer } => {
-                world.urgent = None;
-                self.deliver(&mut world, &message, answer);
-                let lost = answer == Fate::Lost && world.nodes == before.nodes;
-                let idle = world.nodes == before.nodes && world.clients == before.clients;
-                if lost || idle && world.messages.len() <= before.messages.len() {
+                state.next_operation = None;
+                self.deliver(&mut state, &message, answer);
+                let lost = answer == ResponseDelivery::Lost && state.nodes == before.nodes;
+                let idle = state.nodes == before.nodes && state.clients == before.clients;
+                if lost || idle && state.messages.len() <= before.messages.len() {
                     return None;
                 }
             }
-            Action::Replay { from, to } => self.replay(&mut world, from, to),
-            upkeep => self.tend(&mut world, &upkeep)?,
+            Action::Replay { from, to } => self.replay(&mut state, from, to),
+            upkeep => self.apply_background_action(&mut state, &upkeep)?,
         }
-        self.tidy(&mut world);
-        let accepted = |world: &World| -> Vec<_> {
-            world.nodes.iter().map(|n| n.acceptor.accepted().map(|at| at.ballot)).collect()
+        self.drop_irrelevant_messages(&mut state);
+        let accepted = |state: &ModelState| -> Vec<_> {
+            state.nodes.iter().map(|n| n.acceptor.accepted().map(|at| at.ballot)).collect()
         };
-        let told = |world: &World| -> Vec<_> {
-            world.clients.iter().map(|client| client.told().cloned()).collect()
+        let result = |state: &ModelState| -> Vec<_> {
+            state.clients.iter().map(|client| client.result().cloned()).collect()
         };
-        let written = accepted(before) != accepted(&world);
-        let voter = |world: &World| world.nodes[0].ground.memory;
-        if written || told(before) != told(&world) || voter(before) != voter(&world) {
-            world.judge(self);
+        let written = accepted(before) != accepted(&state);
+        let voter = |state: &ModelState| state.nodes[0].ground.memory;
+        if written || result(before) != result(&state) || voter(before) != voter(&state) {
+            state.check_linearizability(self);
         }
-        if written && self.floor.is_none() && !self.wiped {
-            world.judge_chain();
+        if written && self.watermark.is_none() && !self.wiped {
+            state.check_chain();
         }
         if self.versioned {
-            world.judge_versions(self);
+            state.check_versions(self);
         }
-        Some(world)
+        Some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut all =
-            vec![Property::always(NOTHING_BROKEN, |_, world: &World| world.breach.is_none())];
+        let mut all = vec![Property::always(SAFETY_PROPERTY, |_, state: &ModelState| {
+            state.violation.is_none()
+        })];
         all.extend(self.sometimes.iter().map(|(name, seen)| Property::sometimes(name, *seen)));
         all
     }

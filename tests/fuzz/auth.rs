@@ -5,10 +5,10 @@ use super::aws_examples_tests::find;
 use super::credential_scope::SignatureFields;
 use super::verify::Authenticator;
 use super::{RequestParts, dates, percent};
-use crate::fuzz::{Target, request_head};
+use crate::fuzz::{Target, parse_request_headers};
 
 /// AWS's example requests for header and query signatures, including one for Signature Version 2.
-const HEADS: [&str; 4] = [
+const REQUESTS: [&str; 4] = [
     "GET /test.txt\nhost: examplebucket.s3.amazonaws.com\nrange: bytes=0-9\n\
      x-amz-content-sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n\
      x-amz-date: 20130524T000000Z\nauthorization: AWS4-HMAC-SHA256 \
@@ -30,7 +30,7 @@ const HEADS: [&str; 4] = [
      4a0e4690baa4adea153f7db9fa80a0a9",
 ];
 
-const WORDS: [&str; 22] = [
+const DICTIONARY: [&str; 22] = [
     "host;",
     "%2F",
     "%",
@@ -56,11 +56,11 @@ const WORDS: [&str; 22] = [
 ];
 
 #[test]
-fn signed_heads() {
+fn signed_requests() {
     let now = dates::parse_basic("20130524T000000Z").unwrap();
     let signatures = Authenticator::new(Some("us-east-1"));
-    Target::text("signed requests", HEADS.map(str::to_owned), WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
+    Target::text("signed requests", REQUESTS.map(str::to_owned), DICTIONARY).run(|input| {
+        let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
         let head = match RequestParts::parse(parts, |_| Some("examplebucket".to_owned())) {
             Ok(head) => head,
             Err(error) => return format!("{:?}", error.code),
@@ -82,7 +82,7 @@ fn credentials_and_dates() {
         "Friday, 24-May-13 00:00:00 GMT",
         "a%20b+c%2Fd",
     ];
-    Target::text("credentials and dates", corpus.map(str::to_owned), WORDS).run(|input| {
+    Target::text("credentials and dates", corpus.map(str::to_owned), DICTIONARY).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         let claim = SignatureFields::from_header(text).is_ok();
         let basic = dates::parse_basic(text).map(|seconds| dates::basic(seconds).is_some());

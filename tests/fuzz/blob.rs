@@ -38,7 +38,7 @@ fn fragment() -> ExtentRecord {
 }
 
 #[test]
-fn requests_and_answers() {
+fn requests_and_responses() {
     let (extent, routing) = (EXTENT, Bytes::from_static(b"routing"));
     let (checksums, record) = (vec![Crc32c(1), Crc32c(u32::MAX)], Bytes::from_static(b"record"));
     messages(
@@ -67,7 +67,7 @@ fn requests_and_answers() {
 }
 
 #[test]
-fn headers_of_pieces() {
+fn piece_headers() {
     let corpus = [
         PieceHeader::Chunk { number: 3, crc: Crc32c(77) },
         PieceHeader::Seal { chunks: 256 },

@@ -17,7 +17,7 @@ use crate::blob::{ExtentRef, ObjectName};
 use crate::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
 use crate::codec::{decode_format, encode_format, encode_message};
 use crate::env::UnixMillis;
-use crate::fuzz::{Target, fixtures, messages, rows, stored_values, told};
+use crate::fuzz::{Target, fixtures, messages, outcome_of, rows, stored_values};
 use crate::registry::RegistryError;
 use crate::replication::{Outcome, Record, Version};
 use crate::ring::Partition;
@@ -34,7 +34,7 @@ fn stamp(time: u64) -> Stamp {
 }
 
 #[test]
-fn heads_of_objects() {
+fn object_records() {
     let names = [
         "object-tombstone",
         "object-inline",
@@ -48,29 +48,30 @@ fn heads_of_objects() {
     });
     Target::binary("object records in listings", fixtures(&names)).run(|stored| {
         let listed = ObjectRow::decode_listing_entry(stored, key.clone());
-        let whole = decode_format::<ObjectRow>(stored).ok();
+        let decoded = decode_format::<ObjectRow>(stored).ok();
         assert!(
-            whole.is_some() || !matches!(listed, Ok(None)),
+            decoded.is_some() || !matches!(listed, Ok(None)),
             "a corrupt record was reported as absent"
         );
         // Compare the two decoders only on canonical encodings, because serde accepts more inputs.
-        if let Some(row) = whole.filter(|row| encode_format(row).unwrap() == stored) {
+        if let Some(row) = decoded.filter(|row| encode_format(row).unwrap() == stored) {
             assert_eq!(format!("{:?}", listed.as_ref().unwrap()), format!("{:?}", row.head(&key)));
         }
-        told(listed)
+        outcome_of(listed)
     });
 }
 
 #[test]
 fn versions() {
     let version = Version::succeed(None, actor(), stamp(8), 0);
-    let kept = VersionContents { object: None, is_null: true, written: TIME, inline: Bytes::new() };
+    let retained =
+        VersionContents { object: None, is_null: true, written: TIME, inline: Bytes::new() };
     let row = VersionRow {
         source: version.order(),
         version,
         bucket: BucketId::from_bytes([1; 16]),
         bucket_epoch: 1,
-        stored: Some(kept),
+        stored: Some(retained),
     };
     let corpus = [row.clone(), VersionRow { stored: None, ..row }];
     let corpus = corpus.iter().map(|row| encode_format(row).unwrap()).collect();
@@ -78,7 +79,7 @@ fn versions() {
     let names = [String::from("null"), VersionId::Named(VersionName::FIRST).to_string()];
     Target::text("version ids", names, ["0", "f", "F", "-"]).run(
         |input| match std::str::from_utf8(input) {
-            Ok(text) => told(text.parse::<VersionId>()),
+            Ok(text) => outcome_of(text.parse::<VersionId>()),
             Err(_) => "invalid UTF-8".to_owned(),
         },
     );
@@ -98,11 +99,11 @@ fn uploads() {
 fn keys_and_values() {
     let context = CausalContext { time: TIME, ..CausalContext::default() };
     let value = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
-    let asked =
+    let request =
         |value| KvRow::from_request((BucketId::from_bytes([1; 16]), 1), context.clone(), value);
     let mut corpus = fixtures(&["kv"]);
     corpus.extend([value("value"), None].map(|value| {
-        let row = asked(value.map(KvValue::new))
+        let row = request(value.map(KvValue::new))
             .minted(None, &mut |current| Version::succeed(current, actor(), stamp(8), 0));
         encode_format(&row).unwrap()
     }));
@@ -124,9 +125,9 @@ fn lost() -> LostWrite {
 }
 
 #[test]
-fn notes() {
+fn lost_writes_and_gc_entries() {
     stored_values("lost writes", &[lost(), LostWrite { size: None, etag: None, ..lost() }]);
-    let what = [
+    let kinds = [
         GcEntryKind::Extent { length: 5, role: ExtentRole::Manifest, code: None },
         GcEntryKind::Parts,
         GcEntryKind::Completing,
@@ -136,7 +137,7 @@ fn notes() {
     let namers = Some(Referrers::Since(TIME));
     stored_values(
         "unrefs",
-        &what.map(|what| GcEntry { kind: what, n: 3, since: TIME, referrers: namers }),
+        &kinds.map(|kinds| GcEntry { kind: kinds, n: 3, since: TIME, referrers: namers }),
     );
     let object =
         ObjectName { routing: Bytes::from_static(b"routing"), sort: Bytes::from_static(b"key") };
@@ -158,11 +159,11 @@ fn manifests() {
         .map(|id| ExtentRef { id: ExtentId::from_bytes([id; 16]), length: 1 << 26, code: None })
         .collect();
     Target::binary("manifests", [encode_message(&list).unwrap()])
-        .run(|input| told(decode_manifest(input)));
+        .run(|input| outcome_of(decode_manifest(input)));
 }
 
 #[test]
-fn requests_and_answers() {
+fn requests_and_responses() {
     let bytes = Bytes::from_static;
     messages(
         "catalog requests",

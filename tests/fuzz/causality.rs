@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{Actor, CausalContext, Dot, HybridTime, VersionVector};
-use crate::fuzz::{Target, told};
+use crate::fuzz::{Target, outcome_of};
 use crate::types::NodeId;
 
 const SCOPE: &[u8] = b"bucket/key";
@@ -23,7 +23,7 @@ fn contexts() {
     let corpus = [0, 1, 9].map(|actors| context(actors).encode(SCOPE).unwrap());
     Target::text("contexts", corpus, ["=", "-", "_", "AAAA", "é"]).run(|input| {
         match std::str::from_utf8(input) {
-            Ok(text) => told(CausalContext::decode(text, SCOPE)),
+            Ok(text) => outcome_of(CausalContext::decode(text, SCOPE)),
             Err(_) => "invalid UTF-8".to_owned(),
         }
     });
@@ -31,7 +31,7 @@ fn contexts() {
 
 /// Fuzzes contexts from a client that computes a valid checksum itself.
 #[test]
-fn contexts_whose_checksums_hold() {
+fn contexts_with_valid_checksums() {
     let corpus = [0, 1, 9].map(|actors| {
         let text = context(actors).encode(SCOPE).unwrap();
         let bytes = URL_SAFE_NO_PAD.decode(text).unwrap();

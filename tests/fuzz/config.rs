@@ -3,10 +3,10 @@
 use std::fs;
 
 use super::Config;
-use crate::fuzz::{Target, told};
+use crate::fuzz::{Target, outcome_of};
 use crate::types::ByteCount;
 
-const WORDS: [&str; 24] = [
+const DICTIONARY: [&str; 24] = [
     "[node]\n",
     "[[node]]\n",
     "[",
@@ -39,18 +39,18 @@ fn path(name: &str) -> std::path::PathBuf {
 
 #[test]
 fn files() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("quorate.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("quorate.toml");
     let example = fs::read_to_string(path("config/quorate.toml")).unwrap();
     let lines: Vec<&str> = example.lines().filter(|line| !line.starts_with("##")).collect();
     let enabled = example.lines().map(|line| line.strip_prefix("#").map_or(line, str::trim));
     let enabled = enabled.filter(|line| line.contains(" = ") || line.starts_with('['));
     let enabled = enabled.collect::<Vec<_>>().join("\n");
-    Target::text("configuration files", [lines.join("\n"), enabled], WORDS).run(|input| {
+    Target::text("configuration files", [lines.join("\n"), enabled], DICTIONARY).run(|input| {
         fs::write(&file, input).unwrap();
         match Config::load(Some(&file), std::iter::empty()) {
-            Ok(config) => told(config.check()),
-            Err(error) => error.to_string().replace(&*folder.path().to_string_lossy(), ""),
+            Ok(config) => outcome_of(config.check()),
+            Err(error) => error.to_string().replace(&*directory.path().to_string_lossy(), ""),
         }
     });
 }
@@ -63,7 +63,7 @@ fn variables() {
         "QUORATE_LIMITS__CONNECTIONS_MAX=5",
         "QUORATE_CLUSTER__SEEDS=[\"a:1\"]",
     ];
-    Target::text("variables", corpus.map(str::to_owned), WORDS).run(|input| {
+    Target::text("variables", corpus.map(str::to_owned), DICTIONARY).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         let Some((name, value)) = text.split_once('=') else {
             return "invalid variable".to_owned();
@@ -74,14 +74,14 @@ fn variables() {
             return "a file".to_owned();
         }
         match Config::load(None, variables) {
-            Ok(config) => told(config.check()),
+            Ok(config) => outcome_of(config.check()),
             Err(error) => error.to_string(),
         }
     });
 }
 
 #[test]
-fn counts_of_bytes() {
+fn byte_counts() {
     let corpus = ["64KiB", "1.5GiB", "512", "10 MB"].map(str::to_owned);
     let words = ["KiB", "MB", "TiB", "EiB", ".", "-", "e", " ", "18446744073709551615", "é"];
     Target::text("byte counts", corpus, words).run(|input| {

@@ -35,17 +35,17 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Maximum input size, in bytes.
 const INPUT_MAX: usize = 64 << 10;
 /// Maximum number of mutations per input.
-const CHANGES_MAX: u32 = 6;
+const MUTATIONS_MAX: u32 = 6;
 /// Maximum number of inputs in the corpus.
 const CORPUS_MAX: usize = 4_000;
 /// Time limit per input. A slow input is retried before it fails, because the machine may be busy.
 const TIME_MAX: Duration = Duration::from_millis(500);
-const TRIES: u32 = 5;
+const ATTEMPTS: u32 = 5;
 /// Default duration of a target, in seconds. `FUZZ_SECONDS` overrides it.
-const SECONDS: f64 = 1.0;
+const DEFAULT_SECONDS: f64 = 1.0;
 
 /// Boundary values that commonly trigger parser bugs.
-const NUMBERS: [u64; 16] = [
+const BOUNDARY_VALUES: [u64; 16] = [
     0,
     1,
     0x7f,
@@ -65,7 +65,7 @@ const NUMBERS: [u64; 16] = [
 ];
 
 /// MessagePack headers that declare huge lengths, and other edge cases.
-const PACKED: [&[u8]; 14] = [
+const MSGPACK_EDGE_CASES: [&[u8]; 14] = [
     &[0xdc, 0xff, 0xff],
     &[0xdd, 0xff, 0xff, 0xff, 0xff],
     &[0xde, 0xff, 0xff],
@@ -94,7 +94,7 @@ pub(crate) struct Target {
 impl Target {
     /// Creates a target for MessagePack or another binary format.
     pub(crate) fn binary(name: &'static str, corpus: impl IntoIterator<Item = Vec<u8>>) -> Self {
-        let words = PACKED.iter().map(|word| word.to_vec()).collect();
+        let words = MSGPACK_EDGE_CASES.iter().map(|word| word.to_vec()).collect();
         // Serde preallocates up to 1 MiB for a vector before it reads the first element.
         let memory = (16 << 20, 512);
         Self { name, corpus: corpus.into_iter().collect(), words, memory }
@@ -120,15 +120,15 @@ impl Target {
         }
         let number =
             |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<f64>().ok());
-        let span = Duration::from_secs_f64(number("FUZZ_SECONDS").unwrap_or(SECONDS));
-        let mut draws = StdRng::seed_from_u64(number("FUZZ_SEED").unwrap_or(1.0) as u64);
-        let (began, mut inputs, mut outcomes) = (Instant::now(), 0_u64, BTreeSet::new());
+        let span = Duration::from_secs_f64(number("FUZZ_SECONDS").unwrap_or(DEFAULT_SECONDS));
+        let mut rng = StdRng::seed_from_u64(number("FUZZ_SEED").unwrap_or(1.0) as u64);
+        let (started, mut inputs, mut outcomes) = (Instant::now(), 0_u64, BTreeSet::new());
         for input in self.corpus.clone() {
             outcomes.insert(self.check(&input, &mut read));
             inputs += 1;
         }
-        while began.elapsed() < span {
-            let input = self.draw(&mut draws);
+        while started.elapsed() < span {
+            let input = self.generate(&mut rng);
             let outcome = self.check(&input, &mut read);
             inputs += 1;
             if self.corpus.len() < CORPUS_MAX && outcomes.insert(outcome) {
@@ -141,92 +141,97 @@ impl Target {
     /// Parses one input and checks for panics, excessive allocation and excessive time.
     fn check(&self, input: &[u8], read: &mut dyn FnMut(&[u8]) -> String) -> String {
         let mut outcome = String::new();
-        for attempt in 1..=TRIES {
-            let (began, before) = (Instant::now(), allocated());
+        for attempt in 1..=ATTEMPTS {
+            let (started, before) = (Instant::now(), allocated());
             let result = catch_unwind(AssertUnwindSafe(|| read(input)));
-            let (took, memory) = (began.elapsed(), allocated() - before);
-            outcome =
-                result.unwrap_or_else(|_| panic!("the parser panicked on {}", self.shown(input)));
-            let (some, each) = self.memory;
-            let bound = some + each * input.len() as u64;
+            let (elapsed, memory) = (started.elapsed(), allocated() - before);
+            outcome = result.unwrap_or_else(|_| {
+                panic!("the parser panicked on {}", self.describe_input(input))
+            });
+            let (base, per_byte) = self.memory;
+            let bound = base + per_byte * input.len() as u64;
             assert!(
                 memory <= bound,
                 "the parser allocated {memory} bytes on {}",
-                self.shown(input)
+                self.describe_input(input)
             );
-            if took <= TIME_MAX {
+            if elapsed <= TIME_MAX {
                 break;
             }
-            assert!(attempt < TRIES, "the parser took {took:?} on {}", self.shown(input));
+            assert!(
+                attempt < ATTEMPTS,
+                "the parser took {elapsed:?} on {}",
+                self.describe_input(input)
+            );
         }
-        class(&outcome)
+        normalize_outcome(&outcome)
     }
 
-    fn shown(&self, input: &[u8]) -> String {
+    fn describe_input(&self, input: &[u8]) -> String {
         let (text, hex) = (String::from_utf8_lossy(input), hex::encode(input));
         format!("{} of {} bytes\n{text:?}\n{hex}", self.name, input.len())
     }
 
-    fn draw(&self, draws: &mut StdRng) -> Vec<u8> {
-        let mut input = self.corpus.choose(draws).cloned().unwrap_or_default();
-        for _ in 0..draws.random_range(1..=CHANGES_MAX) {
-            self.change(&mut input, draws);
+    fn generate(&self, rng: &mut StdRng) -> Vec<u8> {
+        let mut input = self.corpus.choose(rng).cloned().unwrap_or_default();
+        for _ in 0..rng.random_range(1..=MUTATIONS_MAX) {
+            self.mutate(&mut input, rng);
         }
         input.truncate(INPUT_MAX);
         input
     }
 
-    fn change(&self, input: &mut Vec<u8>, draws: &mut StdRng) {
-        let (start, end) = span(input.len(), draws);
-        match draws.random_range(0..13) {
+    fn mutate(&self, input: &mut Vec<u8>, rng: &mut StdRng) {
+        let (start, end) = span(input.len(), rng);
+        match rng.random_range(0..13) {
             0 => {
                 if let Some(byte) = input.get_mut(start) {
-                    *byte ^= 1_u8 << draws.random_range(0..8);
+                    *byte ^= 1_u8 << rng.random_range(0..8);
                 }
             }
             1 => {
                 if let Some(byte) = input.get_mut(start) {
-                    *byte = draws.random();
+                    *byte = rng.random();
                 }
             }
             2 => input.truncate(start),
             3 => drop(input.drain(start..end)),
             4 => {
                 let piece = input[start..end].to_vec();
-                let times = 1_usize << draws.random_range(0..8);
+                let times = 1_usize << rng.random_range(0..8);
                 let many = piece.repeat(times.min(INPUT_MAX / piece.len().max(1)));
                 drop(input.splice(end..end, many));
             }
-            5 => drop(input.splice(start..end, number_bytes(draws))),
+            5 => drop(input.splice(start..end, number_bytes(rng))),
             6 => {
-                let bytes = number_bytes(draws);
+                let bytes = number_bytes(rng);
                 let end = start.saturating_add(bytes.len()).min(input.len());
                 drop(input.splice(start..end, bytes));
             }
             7 | 8 => {
-                let end = if draws.random() { start } else { end };
-                let word = self.words.choose(draws).cloned().unwrap_or_default();
+                let end = if rng.random() { start } else { end };
+                let word = self.words.choose(rng).cloned().unwrap_or_default();
                 drop(input.splice(start..end, word));
             }
             9 => {
-                let other = self.corpus.choose(draws).map_or(&[][..], Vec::as_slice);
-                let (from, to) = span(other.len(), draws);
+                let other = self.corpus.choose(rng).map_or(&[][..], Vec::as_slice);
+                let (from, to) = span(other.len(), rng);
                 drop(input.splice(start..end, other[from..to].iter().copied()));
             }
             10 => {
-                let number = NUMBERS.choose(draws).copied().unwrap_or_default();
+                let number = BOUNDARY_VALUES.choose(rng).copied().unwrap_or_default();
                 drop(input.splice(start..end, number.to_string().into_bytes()));
             }
             11 => {
                 if let Some(byte) = input.get_mut(start) {
-                    let by: u8 = draws.random_range(1..4);
+                    let by: u8 = rng.random_range(1..4);
                     *byte =
-                        if draws.random() { byte.wrapping_add(by) } else { byte.wrapping_sub(by) };
+                        if rng.random() { byte.wrapping_add(by) } else { byte.wrapping_sub(by) };
                 }
             }
             _ => {
                 let piece: Vec<u8> = input.drain(start..end).collect();
-                let at = draws.random_range(0..=input.len());
+                let at = rng.random_range(0..=input.len());
                 drop(input.splice(at..at, piece));
             }
         }
@@ -234,17 +239,17 @@ impl Target {
 }
 
 /// Picks a random, usually short, range within `length` bytes.
-fn span(length: usize, draws: &mut StdRng) -> (usize, usize) {
-    let start = draws.random_range(0..=length);
-    let most = if draws.random_ratio(1, 8) { length - start } else { (length - start).min(16) };
-    (start, start + draws.random_range(0..=most))
+fn span(length: usize, rng: &mut StdRng) -> (usize, usize) {
+    let start = rng.random_range(0..=length);
+    let length_max = if rng.random_ratio(1, 8) { length - start } else { (length - start).min(16) };
+    (start, start + rng.random_range(0..=length_max))
 }
 
 /// Encodes a boundary value with a random width and byte order.
-fn number_bytes(draws: &mut StdRng) -> Vec<u8> {
-    let number = NUMBERS.choose(draws).copied().unwrap_or_default();
-    let width = [1, 2, 4, 8].choose(draws).copied().unwrap_or(8);
-    match draws.random() {
+fn number_bytes(rng: &mut StdRng) -> Vec<u8> {
+    let number = BOUNDARY_VALUES.choose(rng).copied().unwrap_or_default();
+    let width = [1, 2, 4, 8].choose(rng).copied().unwrap_or(8);
+    match rng.random() {
         true => number.to_le_bytes()[..width].to_vec(),
         false => number.to_be_bytes()[8 - width..].to_vec(),
     }
@@ -256,9 +261,9 @@ fn allocated() -> u64 {
 }
 
 /// Normalizes an outcome by removing the parts that vary between inputs: numbers and quoted text.
-fn class(outcome: &str) -> String {
+fn normalize_outcome(outcome: &str) -> String {
     let (mut quote, mut before) = (None, ' ');
-    let kept = outcome.chars().filter(|c| {
+    let retained = outcome.chars().filter(|c| {
         let opens = matches!(c, '`' | '"') || (*c == '\'' && !before.is_alphanumeric());
         before = *c;
         match quote {
@@ -268,11 +273,11 @@ fn class(outcome: &str) -> String {
         }
         quote.is_none() && (c.is_ascii_alphabetic() || *c == ' ')
     });
-    kept.take(90).collect()
+    retained.take(90).collect()
 }
 
 /// Decodes a stored value and checks that its encoding is stable across a round trip.
-pub(crate) fn stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn check_stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_format::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_format(&value).unwrap();
     let twice = decode_format::<T>(&again).unwrap();
@@ -281,7 +286,7 @@ pub(crate) fn stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
 }
 
 /// Decodes a message and checks that its encoding is stable across a round trip.
-pub(crate) fn sent<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn check_message<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_message::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_message(&value).unwrap();
     let twice = decode_message::<T>(&again).unwrap();
@@ -290,25 +295,25 @@ pub(crate) fn sent<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, S
 }
 
 /// Describes the outcome of parsing an input.
-pub(crate) fn told<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
+pub(crate) fn outcome_of<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
     result.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
 /// Fuzzes the decoder of a stored type.
 pub(crate) fn stored_values<T: Format>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_format(value).unwrap()).collect();
-    Target::binary(name, corpus).run(|bytes| told(stored::<T>(bytes)));
+    Target::binary(name, corpus).run(|bytes| outcome_of(check_stored::<T>(bytes)));
 }
 
 /// Fuzzes the decoder of a message type.
 pub(crate) fn messages<T: Serialize + DeserializeOwned>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_message(value).unwrap()).collect();
-    Target::binary(name, corpus).run(|bytes| told(sent::<T>(bytes)));
+    Target::binary(name, corpus).run(|bytes| outcome_of(check_message::<T>(bytes)));
 }
 
 /// Parses a line with the method and target, followed by header lines. Returns `None` if an HTTP
 /// server would reject the request.
-pub(crate) fn request_head(lines: &[u8]) -> Option<http::request::Parts> {
+pub(crate) fn parse_request_headers(lines: &[u8]) -> Option<http::request::Parts> {
     let mut lines = lines.split(|byte| *byte == b'\n');
     let (method, target) = std::str::from_utf8(lines.next()?).ok()?.split_once(' ')?;
     let mut request = http::Request::builder().method(method).uri(target);
@@ -326,7 +331,7 @@ pub(crate) fn fixture(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_reader_that_panics_or_takes_much_memory_is_found() {
+fn harness_detects_panics_and_excessive_allocation() {
     let found = |read: fn(&[u8]) -> String| {
         let target = || Target::binary("a bad reader", [vec![0; 4]]);
         catch_unwind(AssertUnwindSafe(|| target().run(read))).is_err()
@@ -346,30 +351,30 @@ pub(crate) fn fixtures(names: &[&str]) -> Vec<Vec<u8>> {
 }
 
 /// Fuzzes a row type. It merges each decoded row with the previous one in both orders, and passes
-/// the results to `look` to exercise their accessors.
-pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, look: impl Fn(&R)) {
+/// the results to `inspect` to exercise their accessors.
+pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, inspect: impl Fn(&R)) {
     let node = NodeId::from_bytes([1; 16]);
     let (actor, stamp) = (Actor { node, boot: 2, stint: 3 }, Stamp { time: HybridTime(7), node });
     let mut last: R = decode_format(&corpus[0]).unwrap();
     Target::binary(name, corpus).run(|bytes| {
-        let row = match stored::<R>(bytes) {
+        let row = match check_stored::<R>(bytes) {
             Ok(row) => row,
             Err(error) => return error,
         };
-        look(&row);
+        inspect(&row);
         let _facts = (row.inline(), row.is_tombstone(), row.names_extents(), row.bucket_epoch());
         let merged = last.clone().merge(row.clone());
-        let again = stored::<R>(&encode_format(&merged).unwrap());
+        let again = check_stored::<R>(&encode_format(&merged).unwrap());
         assert!(again.is_ok(), "a merged row must be storable");
         let other = row.clone().merge(last.clone());
         assert_eq!(merged.version().order(), other.version().order());
-        look(&merged);
-        let minted = row
+        inspect(&merged);
+        let versioned = row
             .clone()
             .minted(Some(&last), &mut |current| Version::succeed(current, actor, stamp, 0));
-        let refused = minted.refusal(Some(&last)).is_some();
-        look(&minted);
+        let rejected = versioned.refusal(Some(&last)).is_some();
+        inspect(&versioned);
         last = row;
-        format!("accepted {refused}")
+        format!("accepted {rejected}")
     });
 }

@@ -6,12 +6,12 @@ use super::scan::{ScanQuery, decode_token, token};
 use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::{CausalContext, HybridTime};
-use crate::fuzz::{Target, request_head};
+use crate::fuzz::{Target, parse_request_headers};
 use crate::registry::BucketRecord;
 use crate::replication::Level;
 use crate::types::Key;
 
-const HEADS: [&str; 6] = [
+const REQUESTS: [&str; 6] = [
     "GET /kv/v1/bucket/a%2Fkey?level=quorum\nhost: h",
     "PUT /kv/v1/bucket/key?r=1&w=2\nhost: h\nx-quorate-context: CONTEXT\ncontent-length: 5",
     "DELETE /kv/v1/bucket/key\nhost: h\nx-quorate-context: CONTEXT",
@@ -20,7 +20,7 @@ const HEADS: [&str; 6] = [
     "GET /kv/v1/openapi.json\nhost: h",
 ];
 
-const WORDS: [&str; 18] = [
+const DICTIONARY: [&str; 18] = [
     "%2F",
     "%",
     "%00",
@@ -47,29 +47,30 @@ fn requests() {
     let key = Key::new("key").unwrap();
     let given = CausalContext { time: HybridTime(7), ..CausalContext::default() };
     let text = given.encode(&kv_context_scope(&bucket, &key)).unwrap();
-    let heads = HEADS.map(|head| head.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b")));
-    Target::text("key-value requests", heads, WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
+    let heads =
+        REQUESTS.map(|head| head.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b")));
+    Target::text("key-value requests", heads, DICTIONARY).run(|input| {
+        let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
         let Ok(head) = RequestParts::parse(parts, |_| None) else {
             return "undecodable".to_owned();
         };
         let routed = route::route(&head.method, &head.path).is_ok();
-        let taken = [Operation::Get, Operation::Put, Operation::Delete]
+        let accepted = [Operation::Get, Operation::Put, Operation::Delete]
             .map(|operation| request::check(operation, &head).is_ok());
         let level = request::level(&head, &bucket).is_ok();
         let base = request::base(&head, &bucket, &key).map(|base| base != KvBase::Anything);
         let name = request::key(head.path.trim_start_matches('/')).is_ok();
-        let asked = ScanQuery::parse(&head).map(|asked| asked.delimiter.is_some());
+        let scan = ScanQuery::parse(&head).map(|scan| scan.delimiter.is_some());
         format!(
-            "{routed} {taken:?} {level} {} {name} {}",
+            "{routed} {accepted:?} {level} {} {name} {}",
             base.map_or_else(|error| format!("{:?}", error.kind), |some| some.to_string()),
-            asked.map_or_else(|error| format!("{:?}", error.kind), |some| some.to_string()),
+            scan.map_or_else(|error| format!("{:?}", error.kind), |some| some.to_string()),
         )
     });
 }
 
 #[test]
-fn tokens_of_scans() {
+fn scan_tokens() {
     let corpus = [&b"a/b"[..], b"", &[0xff; 9]].map(token);
     Target::text("scan tokens", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };

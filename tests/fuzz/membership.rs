@@ -9,13 +9,13 @@ use super::identity::Identity;
 use super::incarnations::{IncarnationRecord, LivenessMarker};
 use super::rejoin::{FormerMember, MemberLookup};
 use crate::env::UnixMillis;
-use crate::fuzz::{Target, messages, stored_values, told};
+use crate::fuzz::{Target, messages, outcome_of, stored_values};
 use crate::types::{ClusterId, DiskId, NodeId};
 
 const NODE: NodeId = NodeId::from_bytes([1; 16]);
 
 #[test]
-fn requests_and_answers() {
+fn requests_and_responses() {
     let layout = Bytes::from(crate::fuzz::fixture("format-1/layout.hex"));
     let address = "10.0.0.1:9002".parse().unwrap();
     messages(
@@ -54,18 +54,18 @@ fn requests_and_answers() {
 }
 
 #[test]
-fn acquaintances_and_identities() {
-    let lives = IncarnationRecord { boot: 1, life: 2, alive: 3, before: 4 };
+fn address_book_entries_and_identities() {
+    let incarnations = IncarnationRecord { boot: 1, life: 2, alive: 3, before: 4 };
     let address = "[::1]:9002".parse().unwrap();
-    let known = PeerRecord {
+    let entry = PeerRecord {
         node: NODE,
         name: "n1".to_owned(),
         address,
-        lives,
+        lives: incarnations,
         knows_kept: true,
         revision: 1,
     };
-    stored_values("acquaintances", &[known]);
+    stored_values("acquaintances", &[entry]);
     let identity = Identity {
         format: 1,
         cluster: Some(ClusterId::from_bytes([2; 16])),
@@ -78,11 +78,11 @@ fn acquaintances_and_identities() {
     let corpus = [serde_json::to_string(&identity).unwrap()];
     let words = ["{", "[", "\"", "null", "-1", "1e999", "4294967296", "\\u0000", ":", ","];
     Target::text("identities", corpus, words)
-        .run(|input| told(serde_json::from_slice::<Identity>(input)));
+        .run(|input| outcome_of(serde_json::from_slice::<Identity>(input)));
 }
 
 #[test]
-fn signs_of_life() {
+fn heartbeats() {
     let corpus = ["1.00000000000000ff.77".to_owned()];
     let words = [".", "-1", "4294967296", "18446744073709551616", "f", "+"];
     Target::text("heartbeats", corpus, words).run(|input| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::ServiceId;
 use super::frame::{FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, Header};
 use super::secret::ClusterSecret;
-use crate::fuzz::{Target, told};
+use crate::fuzz::{Target, outcome_of};
 
 fn header(kind: FrameKind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
     let header = Header {
@@ -22,7 +22,7 @@ fn header(kind: FrameKind, (body_length, attachment_length): (u32, u32)) -> Vec<
 }
 
 #[test]
-fn headers_of_frames() {
+fn frame_headers() {
     let kinds = [
         FrameKind::Request,
         FrameKind::StreamRequest,
@@ -48,7 +48,7 @@ fn cluster_secrets() {
     let corpus = ["0123456789abcdef0123456789abcdef", "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0"];
     Target::text("cluster secrets", corpus.map(str::to_owned), ["=", "+", "\n", "é", "0"]).run(
         |bytes| match std::str::from_utf8(bytes) {
-            Ok(text) => told(ClusterSecret::parse(text)),
+            Ok(text) => outcome_of(ClusterSecret::parse(text)),
             Err(_) => "invalid UTF-8".to_owned(),
         },
     );

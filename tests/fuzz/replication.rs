@@ -41,7 +41,7 @@ fn handed() -> HandoffRow {
 }
 
 #[test]
-fn requests_to_replicas() {
+fn replica_requests() {
     let scan = ScanRequest {
         table: TableId::Kv,
         slices: vec![SliceRequest {
@@ -80,13 +80,13 @@ fn requests_to_replicas() {
 }
 
 #[test]
-fn answers_of_replicas() {
-    let standing = QuorumStatus::Counted;
+fn replica_responses() {
+    let state = QuorumStatus::Counted;
     let newer = Some(Box::new(Version::unminted()));
     messages(
         "replica responses",
         &[
-            ReplicaReply::Written { newer, standing },
+            ReplicaReply::Written { newer, standing: state },
             ReplicaReply::Taken { durable: vec![true, false], pause_millis: 10 },
             ReplicaReply::Row { record: Some(bytes("record")) },
             ReplicaReply::Digest { digest: Some(ByteArray::new([7; 16])) },
@@ -99,7 +99,7 @@ fn answers_of_replicas() {
 }
 
 #[test]
-fn writes_to_be_coordinated() {
+fn coordinator_messages() {
     let request = |level| CoordinateRequest {
         layout: 1,
         row: row(),
@@ -125,7 +125,7 @@ fn writes_to_be_coordinated() {
 }
 
 #[test]
-fn pages_of_scans() {
+fn scan_pages() {
     let slices = |record| {
         vec![
             SliceRows {
@@ -195,7 +195,7 @@ fn keys_and_values_of_stored_rows() {
 }
 
 #[test]
-fn hints_and_floors() {
+fn hints_and_purge_watermarks() {
     let hint = |bytes| HintRow { n: 3, since: TIME, bytes };
     stored_values("hints", &[hint(Some(1_000)), hint(None)]);
     stored_values(
@@ -213,8 +213,8 @@ fn levels() {
         match text.parse::<Level>() {
             Ok(level) => {
                 assert_eq!(level.to_string().parse::<Level>().unwrap(), level);
-                for owners in 1..=9 {
-                    assert!(level.reads(owners) >= 1 && level.writes(owners) >= 1, "{level}");
+                for replicas in 1..=9 {
+                    assert!(level.reads(replicas) >= 1 && level.writes(replicas) >= 1, "{level}");
                 }
                 "accepted".to_owned()
             }

@@ -17,7 +17,7 @@ fn layouts() {
         assert_eq!(decode_format::<Layout>(&again).unwrap(), layout);
         for routing in [&b""[..], b"key", &[0xff; 32]] {
             let list = layout.preference_list(layout.partition_of(routing));
-            let _owners = (list.owners(3).to_vec(), list.fallbacks(3).to_vec());
+            let _replicas = (list.owners(3).to_vec(), list.fallbacks(3).to_vec());
         }
         "accepted".to_owned()
     });

@@ -11,12 +11,12 @@ use super::request::range;
 use crate::auth::Payload;
 use crate::catalog::{ObjectRecord, ObjectSettings};
 use crate::env::UnixMillis;
-use crate::fuzz::{Target, request_head};
+use crate::fuzz::{Target, parse_request_headers};
 use crate::registry::settings::StorageClass;
 use crate::s3::body::{BodyExpectations, BodyKind};
 use crate::types::Key;
 
-const HEADS: [&str; 16] = [
+const REQUESTS: [&str; 16] = [
     "GET /?max-buckets=10&prefix=a\nhost: s3.example.org",
     "PUT /bucket\nhost: s3.example.org\nx-amz-bucket-region: us-east-1\nx-quorate-copies: 3",
     "GET /bucket?list-type=2&prefix=a%2F&delimiter=%2F&max-keys=100&start-after=b&fetch-owner=true\n\
@@ -46,7 +46,7 @@ const HEADS: [&str; 16] = [
     "OPTIONS /bucket/key\nhost: s3.example.org\norigin: x\naccess-control-request-method: GET",
 ];
 
-const WORDS: [&str; 28] = [
+const DICTIONARY: [&str; 28] = [
     "?acl",
     "?policy",
     "?versioning",
@@ -78,10 +78,10 @@ const WORDS: [&str; 28] = [
 ];
 
 #[test]
-fn heads_of_requests() {
+fn request_headers() {
     let domains = ["s3.example.org".to_owned()];
-    Target::text("request headers", HEADS.map(str::to_owned), WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
+    Target::text("request headers", REQUESTS.map(str::to_owned), DICTIONARY).run(|input| {
+        let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
         let mut request = match Request::parse(parts, &domains) {
             Ok(request) => request,
             Err(error) => return error.code.text().to_owned(),
@@ -94,10 +94,10 @@ fn heads_of_requests() {
             );
         }
         let framed = Payload::Chunked { signer: None, trailers: true };
-        let mut said = String::new();
+        let mut outcome = String::new();
         for payload in [Payload::Unsigned, framed] {
             for content in [BodyKind::Bytes, BodyKind::Document, BodyKind::Completion] {
-                said = match BodyExpectations::from_request(&request, &payload, content) {
+                outcome = match BodyExpectations::from_request(&request, &payload, content) {
                     Ok(promise) => promise.has_checksum().to_string(),
                     Err(error) => error.code.text().to_owned(),
                 };
@@ -108,12 +108,12 @@ fn heads_of_requests() {
                 let level = operation.requested_level(&request).is_ok();
                 let served = operation.reject_unsupported_headers(&request).is_ok();
                 format!(
-                    "{} {level} {served} {said} {:?}",
+                    "{} {level} {served} {outcome} {:?}",
                     operation.name(),
                     operation.copy_source().is_some()
                 )
             }
-            Err(error) => format!("{} {said}", error.code.text()),
+            Err(error) => format!("{} {outcome}", error.code.text()),
         }
     });
 }
@@ -218,18 +218,18 @@ fn ranges_and_conditions() {
     ];
     let words = ["bytes=", "-", ",", "\"", "*", "W/", "18446744073709551615", "0", " ", "é"];
     Target::text("ranges and conditions", corpus.map(str::to_owned), words).run(|input| {
-        let mut said = String::new();
+        let mut outcome = String::new();
         if let Ok(value) = http::HeaderValue::from_bytes(input) {
             for name in CONDITIONS {
                 let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.clone())]);
                 let head = object(10);
                 let copy = conditions::evaluate_copy_source(&headers, &head);
                 let applies = conditions::range_applies(&headers, &head);
-                said +=
+                outcome +=
                     &format!("{:?}{copy:?}{applies}", conditions::evaluate_read(&headers, &head));
             }
         }
-        let Ok(text) = std::str::from_utf8(input) else { return said };
+        let Ok(text) = std::str::from_utf8(input) else { return outcome };
         for size in [0, 1, 10, u64::MAX] {
             if let range::RequestedRange::Part(part) = range::parse(text, size) {
                 assert!(part.start < part.end && part.end <= size, "{part:?} of {size}");
@@ -237,9 +237,9 @@ fn ranges_and_conditions() {
         }
         if let Some(part) = range::parse_exact(text) {
             assert!(part.start <= part.end);
-            said.push('e');
+            outcome.push('e');
         }
-        said
+        outcome
     });
 }
 
@@ -255,7 +255,7 @@ fn checksums_in_headers() {
 }
 
 #[test]
-fn tokens_of_listings() {
+fn listing_tokens() {
     super::ops::fuzz::tokens();
 }
 
@@ -265,7 +265,7 @@ fn forms() {
 }
 
 #[test]
-fn policies_of_forms() {
+fn form_policies() {
     super::form::fuzz::policies();
 }
 

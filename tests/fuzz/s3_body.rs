@@ -24,7 +24,7 @@ const BODIES: [&str; 4] = [
     "3\nabc\n0\n\n",
 ];
 
-const WORDS: [&str; 14] = [
+const DICTIONARY: [&str; 14] = [
     "\r\n",
     "\n",
     "0\r\n",
@@ -72,17 +72,17 @@ fn decode(input: &[u8], size: usize, mut decoder: Decoder) -> Result<Vec<u8>, St
 
 /// Fuzzes bodies with and without signatures and trailers.
 pub(in crate::s3) fn framed_bodies() {
-    Target::text("framed bodies", BODIES.map(str::to_owned), WORDS).run(|input| {
-        let mut said = String::new();
+    Target::text("framed bodies", BODIES.map(str::to_owned), DICTIONARY).run(|input| {
+        let mut outcome = String::new();
         for trailing in [TrailerPolicy::Expected, TrailerPolicy::Forbidden] {
-            let whole = decode(input, input.len().max(1), decoder(None, trailing));
+            let one_shot = decode(input, input.len().max(1), decoder(None, trailing));
             let bytewise = decode(input, 1, decoder(None, trailing));
             // Ignore the error, because an invalid body may fail at different points.
-            assert_eq!(whole.as_ref().ok(), bytewise.as_ref().ok());
-            said += &whole.map_or_else(|code| code, |body| (body.len() > 5).to_string());
+            assert_eq!(one_shot.as_ref().ok(), bytewise.as_ref().ok());
+            outcome += &one_shot.map_or_else(|code| code, |body| (body.len() > 5).to_string());
         }
         let signed = decode(input, 7, decoder(Some(()), TrailerPolicy::Expected));
         assert!(signed.is_err(), "an unsigned body must be rejected");
-        said
+        outcome
     });
 }

@@ -14,7 +14,7 @@ const FORMS: [&str; 3] = [
     "--xx\nContent-Disposition: form-data; name=\"a\"\n\nb\n--xx--",
 ];
 
-const WORDS: [&str; 14] = [
+const DICTIONARY: [&str; 14] = [
     "\r\n",
     "\r",
     "\n",
@@ -53,10 +53,10 @@ fn decode(input: &[u8], size: usize) -> Result<Vec<(String, Vec<u8>)>, String> {
 
 /// Fuzzes forms, decoding each input both at once and byte by byte.
 pub(in crate::s3) fn forms() {
-    Target::text("forms", FORMS.map(str::to_owned), WORDS).run(|input| {
-        let whole = decode(input, input.len().max(1));
-        assert_eq!(whole, decode(input, 1));
-        whole.map_or_else(|error| error, |parts| format!("{} parts", parts.len().min(4)))
+    Target::text("forms", FORMS.map(str::to_owned), DICTIONARY).run(|input| {
+        let one_shot = decode(input, input.len().max(1));
+        assert_eq!(one_shot, decode(input, 1));
+        one_shot.map_or_else(|error| error, |parts| format!("{} parts", parts.len().min(4)))
     });
 }
 
@@ -73,12 +73,12 @@ pub(in crate::s3) fn policies() {
 
     let words = ["{", "}", "[", "]", ",", "\"", "$", "eq", "null", "-1", "1e999", "\\u0000", "Z"];
     Target::text("policies", POLICIES.map(str::to_owned), words).run(|input| {
-        let said = |text: &str| match Policy::parse(text) {
+        let outcome = |text: &str| match Policy::parse(text) {
             Ok(policy) => {
                 policy.check(0, "b", &std::collections::BTreeMap::new()).is_ok().to_string()
             }
             Err(error) => error.code.text().to_owned(),
         };
-        said(&String::from_utf8_lossy(input)) + &said(&STANDARD.encode(input))
+        outcome(&String::from_utf8_lossy(input)) + &outcome(&STANDARD.encode(input))
     });
 }

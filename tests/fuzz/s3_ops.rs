@@ -19,24 +19,24 @@ use crate::s3::features::tagging;
 /// Parses `input` with each operation's XML parser. Returns the error codes, with an empty string
 /// for success.
 pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {
-    fn complaint<T>(read: Result<T, S3Error>) -> &'static str {
+    fn error_code<T>(read: Result<T, S3Error>) -> &'static str {
         read.err().map_or("", |error| error.code.text())
     }
     let owner = OwnerId("o".to_owned());
     [
-        complaint(complete_upload::parse(input)),
-        complaint(delete_objects::parse(input)),
-        complaint(create_bucket::configuration(input, "us-east-1")),
-        complaint(bucket_cors::parse(input)),
-        complaint(bucket_encryption::parse(input)),
-        complaint(public_access_block::parse(input)),
-        complaint(ownership_controls::parse(input)),
-        complaint(tagging::from_document(input, 10)),
-        complaint(RequestedAcl::from_document(input, &owner)),
-        complaint(lifecycle::parse(input)),
-        complaint(lock_configuration::parse(input)),
-        complaint(object_lock::parse_retention(input)),
-        complaint(versioning::parse(input)),
+        error_code(complete_upload::parse(input)),
+        error_code(delete_objects::parse(input)),
+        error_code(create_bucket::configuration(input, "us-east-1")),
+        error_code(bucket_cors::parse(input)),
+        error_code(bucket_encryption::parse(input)),
+        error_code(public_access_block::parse(input)),
+        error_code(ownership_controls::parse(input)),
+        error_code(tagging::from_document(input, 10)),
+        error_code(RequestedAcl::from_document(input, &owner)),
+        error_code(lifecycle::parse(input)),
+        error_code(lock_configuration::parse(input)),
+        error_code(object_lock::parse_retention(input)),
+        error_code(versioning::parse(input)),
     ]
 }
 
@@ -49,8 +49,8 @@ pub(in crate::s3) fn tokens() {
             assert_eq!(decode_token(&encode_token(position)).as_ref().ok(), Some(position));
         }
         let forged = [&[1][..], &Crc32c::of(input).0.to_le_bytes(), input].concat();
-        let taken = decode_token(&URL_SAFE_NO_PAD.encode(forged));
-        assert!(taken.is_ok_and(|position| position == input));
+        let decoded = decode_token(&URL_SAFE_NO_PAD.encode(forged));
+        assert!(decoded.is_ok_and(|position| position == input));
         position.is_some().to_string()
     });
 }

@@ -25,9 +25,9 @@ const SEGMENT: SegmentNumber = SegmentNumber(3);
 const KEY: FragmentKey = FragmentKey { extent: ExtentId::from_bytes([9; 16]), fragment: 0 };
 
 /// An in-memory file.
-struct Memory(Bytes);
+struct MemoryFile(Bytes);
 
-impl DiskFile for Memory {
+impl DiskFile for MemoryFile {
     fn write_at(&self, _position: u64, _buffers: &[&[u8]]) -> Result<(), StoreError> {
         unreachable!("a scan must not write")
     }
@@ -85,8 +85,8 @@ fn segment() -> Vec<u8> {
 }
 
 /// Scans a segment and checks that the results are ordered and within the file.
-fn look(file: &[u8]) -> String {
-    let memory: Arc<dyn DiskFile> = Arc::new(Memory(Bytes::copy_from_slice(file)));
+fn check_scan(file: &[u8]) -> String {
+    let memory: Arc<dyn DiskFile> = Arc::new(MemoryFile(Bytes::copy_from_slice(file)));
     let found = scan(memory, DISK, SEGMENT, 0).unwrap();
     let length = file.len() as u64;
     for bad in &found.bad {
@@ -103,18 +103,18 @@ fn word(count: usize) -> &'static str {
 
 #[test]
 fn segments() {
-    Target::binary("segments", [segment(), Vec::new()]).run(look);
+    Target::binary("segments", [segment(), Vec::new()]).run(check_scan);
 }
 
 /// Simulates a disk that wrote corrupt data with valid checksums.
 #[test]
-fn segments_whose_checksums_hold() {
+fn segments_with_valid_checksums() {
     let payload = seal(&IndexRow::Sealed(runs()).encode());
     Target::binary("seals with checksums", [payload]).run(|payload| {
         let mut file = encode_file_header(DISK, SEGMENT).to_vec();
         append(&mut file, RecordKind::Chunk, (0, b"chunk"));
         append(&mut file, RecordKind::Seal, (1, payload));
-        look(&file)
+        check_scan(&file)
     });
 }
 

@@ -60,9 +60,9 @@ impl<'a> Call<'a> {
         self.failed_as(CONDITION)
     }
 
-    fn failed_as(&self, word: &str) -> bool {
+    fn failed_as(&self, prefix: &str) -> bool {
         let error = self.end.and_then(|end| end.error.as_deref());
-        self.outcome() == Kind::Fail && error.is_some_and(|error| error.starts_with(word))
+        self.outcome() == Kind::Fail && error.is_some_and(|error| error.starts_with(prefix))
     }
 
     /// Returns the value of the response if the call succeeded, and otherwise the value of the
@@ -121,8 +121,8 @@ pub fn calls(entries: &[Entry]) -> anyhow::Result<Vec<Call<'_>>> {
     for entry in entries.iter().filter(|entry| entry.process != NEMESIS) {
         let (process, line) = (entry.process.as_str(), entry.index);
         if entry.kind == Kind::Invoke {
-            if let Some(place) = open.insert(process, found.len()) {
-                let begun = found[place].begin.index;
+            if let Some(index) = open.insert(process, found.len()) {
+                let begun = found[index].begin.index;
                 bail!(
                     "line {line}: process {process} invoked an operation while line {begun} was \
                      still pending"
@@ -131,10 +131,10 @@ pub fn calls(entries: &[Entry]) -> anyhow::Result<Vec<Call<'_>>> {
             found.push(Call { begin: entry, end: None });
             continue;
         }
-        let Some(place) = open.remove(process) else {
+        let Some(index) = open.remove(process) else {
             bail!("line {line}: process {process} has a completion without an invocation");
         };
-        let call = &mut found[place];
+        let call = &mut found[index];
         if call.begin.f != entry.f || call.begin.key != entry.key {
             bail!("line {line}: the completion of process {process} does not match its invocation");
         }
@@ -158,8 +158,9 @@ pub fn by_key<'a>(calls: &[Call<'a>], functions: &[&str]) -> BTreeMap<&'a str, V
 /// Returns the index of the entry that marks the start of the final reads, if there is one.
 #[must_use]
 pub fn final_reads_begin(entries: &[Entry]) -> Option<u64> {
-    let says = |entry: &&Entry| entry.process == NEMESIS && entry.f == crate::history::FINAL_READS;
-    entries.iter().find(says).map(|entry| entry.index)
+    let is_marker =
+        |entry: &&Entry| entry.process == NEMESIS && entry.f == crate::history::FINAL_READS;
+    entries.iter().find(is_marker).map(|entry| entry.index)
 }
 
 /// Returns the write numbers in a value, which may be null, a number, or an array of numbers.

@@ -26,8 +26,8 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     for call in calls.iter().filter(|call| call.is_ok()) {
         let Some(end) = call.end else { continue };
         if let Some(error) = &end.error {
-            let what = format!("a response does not match any write: {error}");
-            verdict.violate(Violation::of(call.key(), what, [call]));
+            let message = format!("a response does not match any write: {error}");
+            verdict.violate(Violation::of(call.key(), message, [call]));
             continue;
         }
         let Some(write) = end.value.as_u64().and_then(|number| writes.get(&number)) else {
@@ -38,8 +38,8 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
             if differs(write.begin.bytes.as_ref(), end.bytes.as_ref())
                 || differs(write.begin.sha.as_ref(), end.sha.as_ref())
             {
-                let what = "the body of a read differs from the body of the corresponding write";
-                verdict.violate(Violation::of(call.key(), what, [*write, call]));
+                let message = "the body of a read differs from the body of the corresponding write";
+                verdict.violate(Violation::of(call.key(), message, [*write, call]));
             }
         }
     }

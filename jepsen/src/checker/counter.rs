@@ -18,12 +18,12 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
         for read in calls.iter().filter(|call| call.f() == "read" && call.is_ok()) {
             reads += 1;
             let seen = if read.value().is_null() { 0 } else { amount(read, read.value())? };
-            let (least, most) = bounds(&calls, read)?;
-            if !(least..=most).contains(&seen) {
-                let what = format!(
-                    "a read returned {seen}, but the additions so far allow only {least} to {most}"
+            let (lower, upper) = bounds(&calls, read)?;
+            if !(lower..=upper).contains(&seen) {
+                let message = format!(
+                    "a read returned {seen}, but the additions so far allow only {lower} to {upper}"
                 );
-                verdict.violate(Violation::of(Some(key), what, [read]));
+                verdict.violate(Violation::of(Some(key), message, [read]));
             }
         }
     }
@@ -35,18 +35,18 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
 }
 
 fn bounds(calls: &[Call<'_>], read: &Call<'_>) -> anyhow::Result<(i64, i64)> {
-    let (mut least, mut most) = (0, 0);
+    let (mut lower, mut upper) = (0, 0);
     for add in calls.iter().filter(|call| call.f() == "add" && call.may_be()) {
         let added = amount(add, &add.begin.value)?;
         if add.is_ok() && add.precedes(read) {
-            least += added;
-            most += added;
+            lower += added;
+            upper += added;
         } else if add.begins() < read.ends() {
-            least += added.min(0);
-            most += added.max(0);
+            lower += added.min(0);
+            upper += added.max(0);
         }
     }
-    Ok((least, most))
+    Ok((lower, upper))
 }
 
 fn amount(call: &Call<'_>, value: &serde_json::Value) -> anyhow::Result<i64> {

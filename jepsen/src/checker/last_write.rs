@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::call::{Call, by_key, calls, final_reads_begin};
-use super::register::{FUNCTIONS, Past, Told, describe};
+use super::register::{Access, FUNCTIONS, RegisterHistory, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
@@ -18,23 +18,23 @@ use crate::history::Entry;
 pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("last write wins");
     let calls = calls(entries)?;
-    let marked = final_reads_begin(entries);
+    let marker = final_reads_begin(entries);
     let (mut keys, mut unread, mut late, mut lost) = (0, 0, 0, 0);
     for (key, calls) in by_key(&calls, &FUNCTIONS) {
-        let past = Past::of(key, &calls)?;
+        let history = RegisterHistory::of(key, &calls)?;
         keys += 1;
-        let finals = final_reads(&past, marked);
+        let finals = final_reads(&history, marker);
         if finals.is_empty() {
-            unread += usize::from(past.writes.iter().any(|write| write.call.is_ok()));
+            unread += usize::from(history.writes.iter().any(|write| write.call.is_ok()));
             continue;
         }
         for read in &finals {
-            if let Some(violation) = check_read(&past, read, skew) {
+            if let Some(violation) = check_read(&history, read, skew) {
                 verdict.violate(violation);
             }
         }
-        late += check_same(&past, &finals, &mut verdict);
-        lost += lost_to_concurrent(&past, &finals);
+        late += check_same(&history, &finals, &mut verdict);
+        lost += lost_to_concurrent(&history, &finals);
     }
     if keys == 0 {
         verdict.doubt("the history has no reads or writes");
@@ -50,37 +50,41 @@ pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
 
 /// Returns the reads after the final-reads marker. Without a marker, returns the reads after the
 /// last write of the key.
-fn final_reads<'a>(past: &Past<'a>, marked: Option<u64>) -> Vec<Told<'a>> {
-    let last_line = |write: &Told<'_>| write.call.end.map_or(u64::MAX, |end| end.index);
-    let settled = past.writes.iter().map(last_line).max().unwrap_or(0);
-    let from = marked.unwrap_or(settled);
-    past.reads.iter().filter(|read| read.call.begins() > from).copied().collect()
+fn final_reads<'a>(history: &RegisterHistory<'a>, marker: Option<u64>) -> Vec<Access<'a>> {
+    let last_line = |write: &Access<'_>| write.call.end.map_or(u64::MAX, |end| end.index);
+    let settled = history.writes.iter().map(last_line).max().unwrap_or(0);
+    let from = marker.unwrap_or(settled);
+    history.reads.iter().filter(|read| read.call.begins() > from).copied().collect()
 }
 
-fn check_read<'a>(past: &Past<'a>, read: &Told<'a>, skew: Duration) -> Option<Violation> {
-    if let Some(violation) = past.invented(read) {
+fn check_read<'a>(
+    history: &RegisterHistory<'a>,
+    read: &Access<'a>,
+    skew: Duration,
+) -> Option<Violation> {
+    if let Some(violation) = history.invented(read) {
         return Some(violation);
     }
-    let source = past.source(read);
-    let better = past.writes.iter().find(|write| {
+    let source = history.source(read);
+    let newer = history.writes.iter().find(|write| {
         write.call.is_ok()
             && write.content != read.content
-            && source.is_none_or(|source| beats(write, source, skew))
+            && source.is_none_or(|source| is_newer(write, source, skew))
     })?;
-    let what = format!(
+    let message = format!(
         "a final read returned {}, although {} was acknowledged and definitely has a later \
          timestamp",
         describe(read.content),
-        describe(better.content),
+        describe(newer.content),
     );
     let calls: Vec<Call<'_>> =
-        source.map(|source| source.call).into_iter().chain([better.call, read.call]).collect();
-    Some(Violation::of(Some(past.key), what, &calls))
+        source.map(|source| source.call).into_iter().chain([newer.call, read.call]).collect();
+    Some(Violation::of(Some(history.key), message, &calls))
 }
 
 /// Returns whether the acknowledged `write` definitely has a greater timestamp than `other`.
-fn beats(write: &Told<'_>, other: &Told<'_>, skew: Duration) -> bool {
-    if let (Some(one), Some(other)) = (stamp(&write.call), stamp(&other.call)) {
+fn is_newer(write: &Access<'_>, other: &Access<'_>, skew: Duration) -> bool {
+    if let (Some(one), Some(other)) = (timestamp(&write.call), timestamp(&other.call)) {
         return one > other;
     }
     let ended = other.call.is_ok().then_some(other.call.end).flatten().map(|end| end.time);
@@ -89,7 +93,7 @@ fn beats(write: &Told<'_>, other: &Told<'_>, skew: Duration) -> bool {
 }
 
 /// Parses a timestamp of the form `milliseconds.count-node` into a comparable tuple.
-fn stamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
+fn timestamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
     let (time, node) = call.end?.ts.as_deref()?.split_once('-')?;
     let (millis, count) = time.split_once('.')?;
     Some((millis.parse().ok()?, count.parse().ok()?, node))
@@ -97,31 +101,36 @@ fn stamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
 
 /// Checks that the final reads of one key agree. The value may change to that of an indeterminate
 /// write, because a read can complete such a write. Returns the number of these changes.
-fn check_same<'a>(past: &Past<'a>, finals: &[Told<'a>], verdict: &mut Verdict) -> usize {
+fn check_same<'a>(
+    history: &RegisterHistory<'a>,
+    finals: &[Access<'a>],
+    verdict: &mut Verdict,
+) -> usize {
     let mut completed = 0;
     for pair in finals.windows(2).filter(|pair| pair[0].content != pair[1].content) {
         let [before, after] = pair else { continue };
-        let is_unknown = past.source(after).is_some_and(|source| source.call.ends() == u64::MAX);
-        if is_unknown {
+        let is_indeterminate =
+            history.source(after).is_some_and(|source| source.call.ends() == u64::MAX);
+        if is_indeterminate {
             completed += 1;
             continue;
         }
-        let what = format!(
+        let message = format!(
             "the final reads disagree: one returned {} and another returned {}",
             describe(before.content),
             describe(after.content)
         );
-        verdict.violate(Violation::of(Some(past.key), what, &[before.call, after.call]));
+        verdict.violate(Violation::of(Some(history.key), message, &[before.call, after.call]));
     }
     completed
 }
 
-fn lost_to_concurrent(past: &Past<'_>, finals: &[Told<'_>]) -> usize {
+fn lost_to_concurrent(history: &RegisterHistory<'_>, finals: &[Access<'_>]) -> usize {
     let Some(last) = finals.last() else { return 0 };
-    let latest = past.writes.iter().filter(|write| write.call.is_ok());
+    let latest = history.writes.iter().filter(|write| write.call.is_ok());
     let latest = latest.map(|write| write.call.begins()).max().unwrap_or(0);
-    let is_lost = |write: &&Told<'_>| {
+    let is_lost = |write: &&Access<'_>| {
         write.call.is_ok() && write.call.ends() > latest && write.content != last.content
     };
-    past.writes.iter().filter(is_lost).count()
+    history.writes.iter().filter(is_lost).count()
 }

@@ -4,8 +4,8 @@
 
 use super::call::{Call, by_key};
 use super::register::{self, Action, describe};
-use super::search::{Found, Operation, first_without, search};
-use super::witness::shorten;
+use super::search::{Operation, SearchOutcome, first_violation, search};
+use super::witness::minimize;
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
@@ -23,27 +23,28 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("linearizable register");
     let calls = super::call::calls(entries)?;
     let keys = by_key(&calls, &register::FUNCTIONS);
-    let (mut operations, mut uncertain, mut states) = (0, 0, 0);
+    let (mut operations, mut indeterminate, mut states) = (0, 0, 0);
     for (key, calls) in &keys {
-        let (kept, steps) = operations_of(calls)?;
+        let (relevant_calls, steps) = operations_of(calls)?;
         operations += steps.len();
-        uncertain += steps.iter().filter(|step| !step.is_certain()).count();
-        let searched = search(&steps, STATES_MAX);
-        states += searched.states;
-        match searched.found {
-            Found::Order => {}
-            Found::Unknown => {
+        indeterminate += steps.iter().filter(|step| !step.is_certain()).count();
+        let result = search(&steps, STATES_MAX);
+        states += result.states;
+        match result.found {
+            SearchOutcome::Order => {}
+            SearchOutcome::Unknown => {
                 verdict.doubt(format!(
                     "{key}: the search reached its state limit with {} calls",
                     steps.len()
                 ));
             }
-            Found::None => {
-                let line = first_without(&steps, STATES_MAX);
-                let witness = shorten(&steps, line, WITNESS_STATES_MAX);
-                let shown: Vec<Call<'_>> = witness.iter().map(|(place, _)| kept[*place]).collect();
-                let what = explain(&shown, line);
-                verdict.violate(Violation::of(Some(key), what, &shown));
+            SearchOutcome::None => {
+                let line = first_violation(&steps, STATES_MAX);
+                let witness = minimize(&steps, line, WITNESS_STATES_MAX);
+                let witness_calls: Vec<Call<'_>> =
+                    witness.iter().map(|(index, _)| relevant_calls[*index]).collect();
+                let message = explain(&witness_calls, line);
+                verdict.violate(Violation::of(Some(key), message, &witness_calls));
             }
         }
     }
@@ -52,7 +53,7 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     }
     verdict.figure("keys", keys.len());
     verdict.figure("calls", operations);
-    verdict.figure("indeterminate", uncertain);
+    verdict.figure("indeterminate", indeterminate);
     verdict.figure("states", states);
     Ok(verdict)
 }
@@ -62,22 +63,22 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
 /// # Errors
 /// Returns an error if a value is not a valid register value.
 pub fn operations_of<'a>(calls: &[Call<'a>]) -> anyhow::Result<(Vec<Call<'a>>, Vec<Operation>)> {
-    let mut kept = Vec::new();
+    let mut relevant_calls = Vec::new();
     let mut operations = Vec::new();
     for call in calls {
         if let Some(action) = register::action(call)? {
             // A failed precondition is an observation made before the response, like a read.
-            kept.push(*call);
+            relevant_calls.push(*call);
             operations.push(Operation { begins: call.begins(), ends: call.ends(), action });
         }
     }
-    Ok((kept, operations))
+    Ok((relevant_calls, operations))
 }
 
-fn explain(shown: &[Call<'_>], line: u64) -> String {
-    let last = shown.iter().find(|call| call.ends() == line);
-    let saw = last.and_then(|call| register::action(call).ok().flatten());
-    let answer = match saw {
+fn explain(witness_calls: &[Call<'_>], line: u64) -> String {
+    let last = witness_calls.iter().find(|call| call.ends() == line);
+    let action = last.and_then(|call| register::action(call).ok().flatten());
+    let completion = match action {
         Some(Action::Read(seen)) => format!("a read that returned {}", describe(seen)),
         Some(Action::Swap(old, _)) => format!("a cas that replaced {}", describe(old)),
         Some(Action::Unlike(old)) => format!("a cas that did not find {}", describe(old)),
@@ -88,7 +89,7 @@ fn explain(shown: &[Call<'_>], line: u64) -> String {
         None => "a completion".to_owned(),
     };
     format!(
-        "the history stops being linearizable at line {line}, {answer} (calls in the witness: {})",
-        shown.len()
+        "the history stops being linearizable at line {line}, {completion} (calls in the witness: {})",
+        witness_calls.len()
     )
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::call::{Call, by_key, calls};
-use super::regular::Stale;
+use super::regular::StalePolicy;
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
@@ -20,85 +20,90 @@ const WRITES: [&str; 5] = ["write", "cas", "mpu-complete", "add", "delete"];
 ///
 /// # Errors
 /// Returns an error if the value of a listing is not an array of keys.
-pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
+pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("list after put");
     let calls = calls(entries)?;
-    let keys: BTreeMap<&str, Key<'_>> = by_key(&calls, &WRITES)
+    let keys: BTreeMap<&str, KeyHistory<'_>> = by_key(&calls, &WRITES)
         .into_iter()
-        .map(|(name, calls)| (name, Key::of(name, calls)))
+        .map(|(name, calls)| (name, KeyHistory::of(name, calls)))
         .collect();
-    let (mut lists, mut shown_keys, mut late) = (0, 0, 0);
+    let (mut lists, mut listed_keys, mut late) = (0, 0, 0);
     for list in calls.iter().filter(|call| call.f() == "list" && call.is_ok()) {
-        let shown = names(list)?;
+        let listed = names(list)?;
         lists += 1;
-        shown_keys += shown.len();
-        check_order(list, &shown, &mut verdict);
-        for name in &shown {
+        listed_keys += listed.len();
+        check_order(list, &listed, &mut verdict);
+        for name in &listed {
             let violation = match keys.get(name) {
-                Some(key) => key.must_not_show(list),
-                None => Some(invented(name, list, &[])),
+                Some(key) => key.check_listed(list),
+                None => Some(never_written(name, list, &[])),
             };
-            tell(violation, stale, &mut verdict, &mut late);
+            record_anomaly(violation, stale, &mut verdict, &mut late);
         }
         let prefix = list.key().unwrap_or_default();
-        let sorted: std::collections::BTreeSet<&str> = shown.iter().copied().collect();
+        let sorted: std::collections::BTreeSet<&str> = listed.iter().copied().collect();
         let expected = keys.range(prefix..).take_while(|(name, _)| name.starts_with(prefix));
         for (_, key) in expected.filter(|(name, _)| !sorted.contains(*name)) {
-            tell(key.must_show(list), stale, &mut verdict, &mut late);
+            record_anomaly(key.check_omitted(list), stale, &mut verdict, &mut late);
         }
     }
     if lists == 0 {
         verdict.doubt("the history has no successful listing");
     }
     verdict.figure("lists", lists);
-    verdict.figure("keys listed", shown_keys);
+    verdict.figure("keys listed", listed_keys);
     verdict.figure("stale", late);
     Ok(verdict)
 }
 
 /// A key that a listing wrongly includes or omits.
-struct Wrong {
+struct Anomaly {
     violation: Violation,
     /// Whether staleness alone can explain the anomaly.
-    is_late: bool,
+    is_stale: bool,
 }
 
-fn tell(wrong: Option<Wrong>, stale: Stale, verdict: &mut Verdict, late: &mut usize) {
-    let Some(wrong) = wrong else { return };
-    *late += usize::from(wrong.is_late);
-    if stale.is_breach() || !wrong.is_late {
-        verdict.violate(wrong.violation);
+fn record_anomaly(
+    anomaly: Option<Anomaly>,
+    stale: StalePolicy,
+    verdict: &mut Verdict,
+    late: &mut usize,
+) {
+    let Some(anomaly) = anomaly else { return };
+    *late += usize::from(anomaly.is_stale);
+    if stale.is_breach() || !anomaly.is_stale {
+        verdict.violate(anomaly.violation);
     }
 }
 
 fn names<'a>(list: &Call<'a>) -> anyhow::Result<Vec<&'a str>> {
-    let wrong = || {
+    let invalid = || {
         anyhow::anyhow!("line {}: the value of a listing is not an array of keys", list.begins())
     };
-    let shown = list.value().as_array().ok_or_else(wrong)?;
-    shown.iter().map(|name| name.as_str().ok_or_else(wrong)).collect()
+    let listed = list.value().as_array().ok_or_else(invalid)?;
+    listed.iter().map(|name| name.as_str().ok_or_else(invalid)).collect()
 }
 
-fn check_order(list: &Call<'_>, shown: &[&str], verdict: &mut Verdict) {
+fn check_order(list: &Call<'_>, listed: &[&str], verdict: &mut Verdict) {
     let prefix = list.key().unwrap_or_default();
-    for pair in shown.windows(2).filter(|pair| pair[0] >= pair[1]) {
-        let what = if pair[0] == pair[1] {
+    for pair in listed.windows(2).filter(|pair| pair[0] >= pair[1]) {
+        let message = if pair[0] == pair[1] {
             format!("a listing contains {} twice", pair[0])
         } else {
             format!("a listing is unsorted: {} comes before {}", pair[0], pair[1])
         };
-        verdict.violate(Violation::of(Some(pair[1]), what, [list]));
+        verdict.violate(Violation::of(Some(pair[1]), message, [list]));
     }
-    for name in shown.iter().filter(|name| !name.starts_with(prefix)) {
-        let what = format!("a listing of prefix {prefix} contains {name}");
-        verdict.violate(Violation::of(Some(name), what, [list]));
+    for name in listed.iter().filter(|name| !name.starts_with(prefix)) {
+        let message = format!("a listing of prefix {prefix} contains {name}");
+        verdict.violate(Violation::of(Some(name), message, [list]));
     }
 }
 
-fn invented(name: &str, list: &Call<'_>, calls: &[Call<'_>]) -> Wrong {
-    let what = format!("a listing contains {name}, which cannot have been written by then");
-    let violation = Violation::of(Some(name), what, calls.iter().chain([list]));
-    Wrong { violation, is_late: false }
+fn never_written(name: &str, list: &Call<'_>, calls: &[Call<'_>]) -> Anomaly {
+    let message = format!("a listing contains {name}, which cannot have been written by then");
+    let violation = Violation::of(Some(name), message, calls.iter().chain([list]));
+    Anomaly { violation, is_stale: false }
 }
 
 /// Returns whether a call deletes its key.
@@ -107,22 +112,22 @@ fn deletes(call: &Call<'_>) -> bool {
 }
 
 /// The writes and deletes of one key.
-struct Key<'a> {
+struct KeyHistory<'a> {
     name: &'a str,
     puts: Vec<Call<'a>>,
     deletes: Vec<Call<'a>>,
-    denied: Vec<Call<'a>>,
+    failed: Vec<Call<'a>>,
 }
 
-impl<'a> Key<'a> {
+impl<'a> KeyHistory<'a> {
     fn of(name: &'a str, calls: Vec<Call<'a>>) -> Self {
-        let (done, denied): (Vec<_>, Vec<_>) = calls.into_iter().partition(Call::may_be);
+        let (done, failed): (Vec<_>, Vec<_>) = calls.into_iter().partition(Call::may_be);
         let (deletes, puts) = done.into_iter().partition(deletes);
-        Self { name, puts, deletes, denied }
+        Self { name, puts, deletes, failed }
     }
 
     /// Returns an anomaly if `list`, which omits this key, was required to contain it.
-    fn must_show(&self, list: &Call<'a>) -> Option<Wrong> {
+    fn check_omitted(&self, list: &Call<'a>) -> Option<Anomaly> {
         let acknowledged = self.puts.iter().filter(|put| put.is_ok() && put.precedes(list));
         let put = acknowledged.max_by_key(|put| put.begins())?;
         let may_undo = |delete: &Call<'_>| delete.begins() < list.ends() && !delete.precedes(put);
@@ -130,18 +135,18 @@ impl<'a> Key<'a> {
             return None;
         }
         let name = self.name;
-        let what = format!(
+        let message = format!(
             "a listing omits {name}, which was acknowledged before the listing began and was not \
              deleted since"
         );
-        Some(Wrong { violation: Violation::of(Some(name), what, [put, list]), is_late: true })
+        Some(Anomaly { violation: Violation::of(Some(name), message, [put, list]), is_stale: true })
     }
 
     /// Returns an anomaly if `list`, which contains this key, was required to omit it.
-    fn must_not_show(&self, list: &Call<'a>) -> Option<Wrong> {
+    fn check_listed(&self, list: &Call<'a>) -> Option<Anomaly> {
         let by_then = || self.puts.iter().filter(|put| put.begins() < list.ends());
         if by_then().next().is_none() {
-            return Some(invented(self.name, list, &self.denied));
+            return Some(never_written(self.name, list, &self.failed));
         }
         let acknowledged =
             self.deletes.iter().filter(|delete| delete.is_ok() && delete.precedes(list));
@@ -151,11 +156,11 @@ impl<'a> Key<'a> {
             return None;
         }
         let name = self.name;
-        let what = format!(
+        let message = format!(
             "a listing contains {name}, although its delete was acknowledged before the listing \
              began and it was not written again"
         );
-        let violation = Violation::of(Some(name), what, [last, delete, list]);
-        Some(Wrong { violation, is_late: true })
+        let violation = Violation::of(Some(name), message, [last, delete, list]);
+        Some(Anomaly { violation, is_stale: true })
     }
 }

@@ -94,11 +94,11 @@ impl Verdict {
     }
 
     /// Records a reason why the check is inconclusive. An existing violation takes precedence.
-    pub fn doubt(&mut self, why: impl Into<String>) {
+    pub fn doubt(&mut self, reason: impl Into<String>) {
         if self.finding == Finding::Holds {
             self.finding = Finding::Unknown;
         }
-        self.doubts.push(why.into());
+        self.doubts.push(reason.into());
     }
 
     /// Records a statistic.

@@ -10,7 +10,7 @@ use crate::history::{Entry, FINAL_READS, NEMESIS};
 
 /// The interval of one fault in a history.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Fault {
+pub struct FaultInterval {
     /// The name of the fault.
     pub name: String,
     /// The affected node, if the fault targets a single node.
@@ -28,12 +28,13 @@ pub struct Fault {
 /// Returns the faults of a history, ordered by start time. A nemesis entry without a phase is an
 /// instantaneous fault.
 #[must_use]
-pub fn faults(entries: &[Entry]) -> Vec<Fault> {
-    let mut found: Vec<Fault> = Vec::new();
-    let told = entries.iter().filter(|entry| entry.process == NEMESIS && entry.f != FINAL_READS);
-    for entry in told {
+pub fn faults(entries: &[Entry]) -> Vec<FaultInterval> {
+    let mut found: Vec<FaultInterval> = Vec::new();
+    let nemesis_entries =
+        entries.iter().filter(|entry| entry.process == NEMESIS && entry.f != FINAL_READS);
+    for entry in nemesis_entries {
         let phase = entry.value.get("phase").and_then(serde_json::Value::as_str);
-        let mut fault = Fault {
+        let mut fault = FaultInterval {
             name: entry.f.clone(),
             node: entry.node,
             begins: entry.time,
@@ -44,7 +45,7 @@ pub fn faults(entries: &[Entry]) -> Vec<Fault> {
         match phase {
             Some("begin") => {}
             Some("end") => {
-                let same = |open: &&mut Fault| {
+                let same = |open: &&mut FaultInterval| {
                     open.ends.is_none() && open.name == entry.f && open.node == entry.node
                 };
                 if let Some(open) = found.iter_mut().rev().find(same) {
@@ -68,13 +69,15 @@ pub fn faults(entries: &[Entry]) -> Vec<Fault> {
 /// A node that lost its data directory creates a new voter configuration to regain its vote, some
 /// time after it restarts. A write in flight at that moment may have reached only this node, so its
 /// outcome is indeterminate.
-const RE_ENTRY: [&str; 2] = ["votes in a newer voter configuration", "votes in a later electorate"];
+const VOTER_CONFIG_CHANGED: [&str; 2] =
+    ["votes in a newer voter configuration", "votes in a later electorate"];
 
 /// Returns the final members if the history records them. Other nodes do not have to serve
 /// requests.
 fn members(entries: &[Entry]) -> Option<BTreeSet<usize>> {
-    let told = entries.iter().rfind(|entry| entry.process == NEMESIS && entry.f == FINAL_READS)?;
-    let members = told.value.get("members")?.as_array()?.iter();
+    let marker =
+        entries.iter().rfind(|entry| entry.process == NEMESIS && entry.f == FINAL_READS)?;
+    let members = marker.value.get("members")?.as_array()?.iter();
     Some(members.filter_map(|node| usize::try_from(node.as_u64()?).ok()).collect())
 }
 
@@ -88,41 +91,41 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
     for fault in faults.iter().filter(|fault| fault.ends.is_none()) {
         verdict.doubt(format!("fault {} has no recorded end", fault.name));
     }
-    let over = faults.iter().map(|fault| fault.ends.unwrap_or(u64::MAX)).max();
+    let last_fault_end = faults.iter().map(|fault| fault.ends.unwrap_or(u64::MAX)).max();
     let within = u64::try_from(within.as_nanos()).unwrap_or(u64::MAX);
-    let from = over.map_or(0, |over| over.saturating_add(within));
+    let from = last_fault_end.map_or(0, |last_fault_end| last_fault_end.saturating_add(within));
     let calls = calls(entries)?;
-    let asked_ever = || calls.iter().filter_map(|call| call.begin.node).collect();
-    let nodes: BTreeSet<usize> = members(entries).unwrap_or_else(asked_ever);
+    let contacted_nodes = || calls.iter().filter_map(|call| call.begin.node).collect();
+    let nodes: BTreeSet<usize> = members(entries).unwrap_or_else(contacted_nodes);
     let mut served: BTreeMap<usize, usize> = BTreeMap::new();
-    let (mut asked, mut overtaken) = (0, 0);
+    let (mut requests, mut superseded) = (0, 0);
     for call in calls.iter().filter(|call| call.begin.time >= from) {
-        asked += 1;
+        requests += 1;
         if call.was_served() {
             *served.entry(call.begin.node.unwrap_or(0)).or_default() += 1;
         } else {
             let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no response");
-            if RE_ENTRY.iter().any(|text| error.contains(text)) {
-                overtaken += 1;
+            if VOTER_CONFIG_CHANGED.iter().any(|text| error.contains(text)) {
+                superseded += 1;
                 continue;
             }
-            let after = (call.begin.time - over.unwrap_or(0)) / 1_000_000;
-            let what = format!("a request failed {after} ms after the last fault: {error}");
-            verdict.violate(Violation::of(call.key(), what, [call]));
+            let after = (call.begin.time - last_fault_end.unwrap_or(0)) / 1_000_000;
+            let message = format!("a request failed {after} ms after the last fault: {error}");
+            verdict.violate(Violation::of(call.key(), message, [call]));
         }
     }
-    let silent: Vec<String> =
+    let idle_nodes: Vec<String> =
         nodes.iter().filter(|node| !served.contains_key(node)).map(usize::to_string).collect();
-    if asked == 0 || !silent.is_empty() {
+    if requests == 0 || !idle_nodes.is_empty() {
         verdict.doubt(format!(
-            "nodes [{}] served no request after the recovery period (total requests: {asked})",
-            silent.join(", ")
+            "nodes [{}] served no request after the recovery period (total requests: {requests})",
+            idle_nodes.join(", ")
         ));
     }
-    verdict.figure("requests after the faults", asked);
+    verdict.figure("requests after the faults", requests);
     verdict.figure("served", served.values().sum::<usize>());
-    if overtaken > 0 {
-        verdict.figure("indeterminate while a node regained its vote", overtaken);
+    if superseded > 0 {
+        verdict.figure("indeterminate while a node regained its vote", superseded);
     }
     Ok(verdict)
 }

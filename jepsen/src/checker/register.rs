@@ -121,7 +121,7 @@ fn swap(call: &Call<'_>, value: &Value) -> anyhow::Result<(Content, Content)> {
 
 /// A call and the value that it wrote or read.
 #[derive(Clone, Copy, Debug)]
-pub struct Told<'a> {
+pub struct Access<'a> {
     /// The call.
     pub call: Call<'a>,
     /// The value written or read.
@@ -130,48 +130,48 @@ pub struct Told<'a> {
 
 /// The history of one key, indexed so that checkers can find the write that a read observed.
 #[derive(Debug)]
-pub struct Past<'a> {
+pub struct RegisterHistory<'a> {
     /// The key.
     pub key: &'a str,
     /// Successful and indeterminate writes, in invocation order.
-    pub writes: Vec<Told<'a>>,
+    pub writes: Vec<Access<'a>>,
     /// Successful reads, in invocation order.
-    pub reads: Vec<Told<'a>>,
+    pub reads: Vec<Access<'a>>,
     /// Writes that definitely failed.
-    pub denied: Vec<Told<'a>>,
+    pub denied: Vec<Access<'a>>,
     /// The writes of each value, in invocation order. Each element holds the invocation index and
     /// the position of the write that completed last among the writes so far.
     sources: BTreeMap<Content, Vec<(u64, usize)>>,
 }
 
-impl<'a> Past<'a> {
+impl<'a> RegisterHistory<'a> {
     /// Builds the history of `key` from its calls.
     ///
     /// # Errors
     /// Returns an error if a value is not a valid register value.
     pub fn of(key: &'a str, calls: &[Call<'a>]) -> anyhow::Result<Self> {
-        let (mut writes, mut reads, mut denied) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut writes, mut reads, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         for &call in calls {
             match action(&call)? {
-                Some(Action::Read(content)) => reads.push(Told { call, content }),
+                Some(Action::Read(content)) => reads.push(Access { call, content }),
                 Some(Action::Write(content) | Action::Swap(_, content)) => {
-                    writes.push(Told { call, content });
+                    writes.push(Access { call, content });
                 }
-                Some(Action::Remove(_)) => writes.push(Told { call, content: None }),
+                Some(Action::Remove(_)) => writes.push(Access { call, content: None }),
                 None if call.outcome() == Kind::Fail && call.begin.value.is_u64() => {
-                    denied.push(Told { call, content: call.begin.value.as_u64() });
+                    failed.push(Access { call, content: call.begin.value.as_u64() });
                 }
                 Some(Action::Unlike(_)) | None => {}
             }
         }
         let mut sources: BTreeMap<Content, Vec<(u64, usize)>> = BTreeMap::new();
-        for (place, write) in writes.iter().enumerate() {
+        for (index, write) in writes.iter().enumerate() {
             let same = sources.entry(write.content).or_default();
             let last = same.last().map(|(_, last)| *last);
             let last = last.filter(|last| writes[*last].call.ends() >= write.call.ends());
-            same.push((write.call.begins(), last.unwrap_or(place)));
+            same.push((write.call.begins(), last.unwrap_or(index)));
         }
-        Ok(Self { key, writes, reads, denied, sources })
+        Ok(Self { key, writes, reads, denied: failed, sources })
     }
 
     /// Returns the write that `read` observed. Among several candidates, returns the write that
@@ -179,7 +179,7 @@ impl<'a> Past<'a> {
     /// completed. For a read of an absent key, `None` means that the read observed the initial
     /// state.
     #[must_use]
-    pub fn source(&self, read: &Told<'_>) -> Option<&Told<'a>> {
+    pub fn source(&self, read: &Access<'_>) -> Option<&Access<'a>> {
         let same = self.sources.get(&read.content)?;
         let begun = same.partition_point(|(begins, _)| *begins < read.call.ends());
         let (_, last) = same.get(begun.checked_sub(1)?)?;
@@ -188,23 +188,26 @@ impl<'a> Past<'a> {
 
     /// Returns a violation if no write can explain the value of `read`.
     #[must_use]
-    pub fn invented(&self, read: &Told<'a>) -> Option<Violation> {
+    pub fn invented(&self, read: &Access<'a>) -> Option<Violation> {
         read.content?;
         if self.source(read).is_some() {
             return None;
         }
-        let same = |write: &&Told<'_>| write.content == read.content;
-        let saw = describe(read.content);
-        let (what, other) = if let Some(denied) = self.denied.iter().find(same) {
-            (format!("a read returned {saw}, which the store had reported as failed"), Some(denied))
+        let same = |write: &&Access<'_>| write.content == read.content;
+        let value = describe(read.content);
+        let (message, other) = if let Some(failed) = self.denied.iter().find(same) {
+            (
+                format!("a read returned {value}, which the store had reported as failed"),
+                Some(failed),
+            )
         } else if let Some(later) = self.writes.iter().find(same) {
-            (format!("a read returned {saw} before that write was invoked"), Some(later))
+            (format!("a read returned {value} before that write was invoked"), Some(later))
         } else {
-            (format!("a read returned {saw}, which was never written to this key"), None)
+            (format!("a read returned {value}, which was never written to this key"), None)
         };
         let calls: Vec<Call<'_>> =
             other.map(|other| other.call).into_iter().chain([read.call]).collect();
-        Some(Violation::of(Some(self.key), what, &calls))
+        Some(Violation::of(Some(self.key), message, &calls))
     }
 }
 

@@ -10,13 +10,13 @@
 //! counts these inversions but does not report them as violations.
 
 use super::call::by_key;
-use super::register::{FUNCTIONS, Past, Told, describe};
+use super::register::{Access, FUNCTIONS, RegisterHistory, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
 /// The policy for stale reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stale {
+pub enum StalePolicy {
     /// Stale reads and read inversions are violations, as at `strong`.
     Inversion,
     /// Stale reads are violations, as at `strict` and `all`.
@@ -26,7 +26,7 @@ pub enum Stale {
     Counted,
 }
 
-impl Stale {
+impl StalePolicy {
     /// Returns whether a stale read is a violation.
     #[must_use]
     pub const fn is_breach(self) -> bool {
@@ -38,13 +38,13 @@ impl Stale {
 ///
 /// # Errors
 /// Returns an error if the history is not a valid register history.
-pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
+pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("regular register");
     let calls = super::call::calls(entries)?;
     let mut counts = Counts::default();
     let keys = by_key(&calls, &FUNCTIONS);
     for (key, calls) in &keys {
-        Key(Past::of(key, calls)?).check(stale, &mut verdict, &mut counts);
+        KeyChecker(RegisterHistory::of(key, calls)?).check(stale, &mut verdict, &mut counts);
     }
     if counts.reads == 0 {
         verdict.doubt("the history has no successful read");
@@ -65,16 +65,16 @@ struct Counts {
     unread: usize,
 }
 
-struct Key<'a>(Past<'a>);
+struct KeyChecker<'a>(RegisterHistory<'a>);
 
-impl<'a> Key<'a> {
-    fn check(&self, stale: Stale, verdict: &mut Verdict, counts: &mut Counts) {
-        let acknowledged = Ended::of(self.0.writes.iter().filter(|write| write.call.is_ok()));
+impl<'a> KeyChecker<'a> {
+    fn check(&self, stale: StalePolicy, verdict: &mut Verdict, counts: &mut Counts) {
+        let acknowledged = KnownWrites::of(self.0.writes.iter().filter(|write| write.call.is_ok()));
         let seen = self.0.reads.iter().filter_map(|read| {
             let source = self.0.source(read)?;
             Some((read.call.ends(), source.call.begins(), source))
         });
-        let seen = Ended::new(seen.collect());
+        let seen = KnownWrites::new(seen.collect());
         for read in &self.0.reads {
             counts.reads += 1;
             if let Some(violation) = self.0.invented(read) {
@@ -93,39 +93,46 @@ impl<'a> Key<'a> {
             }
         }
         let last = self.0.reads.iter().map(|read| read.call.begins()).max().unwrap_or(0);
-        let unread = |write: &&Told<'_>| write.call.is_ok() && write.call.ends() > last;
+        let unread = |write: &&Access<'_>| write.call.is_ok() && write.call.ends() > last;
         counts.unread += self.0.writes.iter().filter(unread).count();
     }
 
-    fn stale(&self, read: &Told<'a>, source: Option<&Told<'a>>, newer: &Told<'a>) -> Violation {
-        let what = format!(
+    fn stale(
+        &self,
+        read: &Access<'a>,
+        source: Option<&Access<'a>>,
+        newer: &Access<'a>,
+    ) -> Violation {
+        let message = format!(
             "a read returned {}, although the later {} was acknowledged before the read began",
             describe(read.content),
             describe(newer.content),
         );
         let calls = source.map(|source| source.call).into_iter().chain([newer.call, read.call]);
-        Violation::of(Some(self.0.key), what, &calls.collect::<Vec<_>>())
+        Violation::of(Some(self.0.key), message, &calls.collect::<Vec<_>>())
     }
 }
 
 /// An index that finds the most recently invoked write among the writes known at a given line.
-struct Ended<'w, 'a> {
+struct KnownWrites<'w, 'a> {
     /// Sorted tuples of (line from which a write is known, latest invocation among the writes known
     /// by then, the write with that invocation).
-    known: Vec<(u64, u64, &'w Told<'a>)>,
+    known: Vec<(u64, u64, &'w Access<'a>)>,
 }
 
-impl<'w, 'a> Ended<'w, 'a> {
-    fn of(writes: impl Iterator<Item = &'w Told<'a>>) -> Self {
+impl<'w, 'a> KnownWrites<'w, 'a> {
+    fn of(writes: impl Iterator<Item = &'w Access<'a>>) -> Self {
         Self::new(writes.map(|write| (write.call.ends(), write.call.begins(), write)).collect())
     }
 
-    fn new(mut known: Vec<(u64, u64, &'w Told<'a>)>) -> Self {
+    fn new(mut known: Vec<(u64, u64, &'w Access<'a>)>) -> Self {
         known.sort_by_key(|(ends, begins, _)| (*ends, *begins));
-        let mut greatest: Option<(u64, &'w Told<'a>)> = None;
+        let mut greatest: Option<(u64, &'w Access<'a>)> = None;
         for (_, begins, write) in &mut known {
             match greatest {
-                Some((most, whose)) if most >= *begins => (*begins, *write) = (most, whose),
+                Some((latest_begin, latest_write)) if latest_begin >= *begins => {
+                    (*begins, *write) = (latest_begin, latest_write)
+                }
                 _ => greatest = Some((*begins, *write)),
             }
         }
@@ -134,7 +141,7 @@ impl<'w, 'a> Ended<'w, 'a> {
 
     /// Returns a write that was known before `line` and invoked after line `ends`. If `ends` is
     /// `None`, any invocation qualifies.
-    fn begun_after(&self, ends: Option<u64>, line: u64) -> Option<&'w Told<'a>> {
+    fn begun_after(&self, ends: Option<u64>, line: u64) -> Option<&'w Access<'a>> {
         let before = self.known.partition_point(|(known, _, _)| *known < line);
         let (_, begins, write) = self.known.get(before.checked_sub(1)?)?;
         ends.is_none_or(|ends| *begins > ends).then_some(*write)

@@ -49,14 +49,14 @@ impl Operation {
         if self.ends <= line {
             return Some(*self);
         }
-        let may_be = self.begins < line && self.action.written().is_some();
-        may_be.then_some(Self { ends: u64::MAX, ..*self })
+        let may_take_effect = self.begins < line && self.action.written().is_some();
+        may_take_effect.then_some(Self { ends: u64::MAX, ..*self })
     }
 }
 
 /// The outcome of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum SearchOutcome {
     /// A linearization exists.
     Order,
     /// No linearization exists.
@@ -67,81 +67,83 @@ pub enum Found {
 
 /// The result of a finished search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Searched {
+pub struct SearchResult {
     /// The outcome.
-    pub found: Found,
+    pub found: SearchOutcome,
     /// The number of states visited.
     pub states: usize,
 }
 
 /// Searches for a linearization of `operations`, visiting at most `states_max` states.
 #[must_use]
-pub fn search(operations: &[Operation], states_max: usize) -> Searched {
-    let operations = alike(relevant(operations));
+pub fn search(operations: &[Operation], states_max: usize) -> SearchResult {
+    let operations = merge_unobserved(relevant(operations));
     let mut search = Search::new(&operations);
     let found = loop {
         if search.open == 0 {
-            break Found::Order;
+            break SearchOutcome::Order;
         }
-        if search.entered.len() >= states_max {
-            break Found::Unknown;
+        if search.visited.len() >= states_max {
+            break SearchOutcome::Unknown;
         }
         if !search.advance() {
-            break Found::None;
+            break SearchOutcome::None;
         }
     };
-    Searched { found, states: search.entered.len() }
+    SearchResult { found, states: search.visited.len() }
 }
 
 /// Returns the index of the first completion at which the history stops being linearizable.
 /// `operations` must not be linearizable.
 #[must_use]
-pub fn first_without(operations: &[Operation], states_max: usize) -> u64 {
-    let mut answers: Vec<u64> =
+pub fn first_violation(operations: &[Operation], states_max: usize) -> u64 {
+    let mut completions: Vec<u64> =
         operations.iter().filter(|one| one.is_certain()).map(|one| one.ends).collect();
-    answers.sort_unstable();
+    completions.sort_unstable();
     let has_order = |line: u64| {
         let known: Vec<Operation> =
             operations.iter().filter_map(|one| one.known_at(line)).collect();
-        search(&known, states_max).found != Found::None
+        search(&known, states_max).found != SearchOutcome::None
     };
-    let first = answers.partition_point(|line| has_order(*line));
-    answers.get(first).or(answers.last()).copied().unwrap_or(0)
+    let first = completions.partition_point(|line| has_order(*line));
+    completions.get(first).or(completions.last()).copied().unwrap_or(0)
 }
 
 /// Removes indeterminate writes of values that were never observed. If there is a failed
 /// compare-and-swap or a conditional delete, all writes are retained, because an unobserved write
 /// may explain its result.
 fn relevant(operations: &[Operation]) -> Vec<Operation> {
-    let mut kept = operations.to_vec();
-    if kept.iter().any(|one| matches!(one.action, Action::Unlike(_) | Action::Remove(_))) {
-        return kept;
+    let mut retained = operations.to_vec();
+    if retained.iter().any(|one| matches!(one.action, Action::Unlike(_) | Action::Remove(_))) {
+        return retained;
     }
     loop {
-        let seen: BTreeSet<Content> = kept.iter().filter_map(|one| one.action.seen()).collect();
-        let before = kept.len();
-        kept.retain(|one| {
+        let seen: BTreeSet<Content> = retained.iter().filter_map(|one| one.action.seen()).collect();
+        let before = retained.len();
+        retained.retain(|one| {
             one.is_certain() || one.action.written().is_none_or(|written| seen.contains(&written))
         });
-        if kept.len() == before {
-            return kept;
+        if retained.len() == before {
+            return retained;
         }
     }
 }
 
 /// The placeholder for all values that no operation refers to.
-const NOBODYS: Content = Some(u64::MAX);
+const UNOBSERVED: Content = Some(u64::MAX);
 
 /// Replaces every value that no operation refers to with one placeholder.
-fn alike(mut operations: Vec<Operation>) -> Vec<Operation> {
-    let mut asked: BTreeSet<Content> =
+fn merge_unobserved(mut operations: Vec<Operation>) -> Vec<Operation> {
+    let mut referenced: BTreeSet<Content> =
         operations.iter().filter_map(|one| one.action.asks_for()).collect();
     if operations.iter().any(|one| matches!(one.action, Action::Remove(_))) {
-        asked.insert(None);
+        referenced.insert(None);
     }
     for operation in &mut operations {
         match &mut operation.action {
-            Action::Write(new) | Action::Swap(_, new) if !asked.contains(new) => *new = NOBODYS,
+            Action::Write(new) | Action::Swap(_, new) if !referenced.contains(new) => {
+                *new = UNOBSERVED
+            }
             _ => {}
         }
     }
@@ -150,16 +152,16 @@ fn alike(mut operations: Vec<Operation>) -> Vec<Operation> {
 
 /// A node in the linked list of invocations and completions.
 #[derive(Clone, Copy)]
-struct Line {
+struct ListNode {
     operation: usize,
-    is_answer: bool,
+    is_completion: bool,
     next: usize,
     previous: usize,
 }
 
 /// Whether the search tries alternatives to a choice.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Manner {
+enum ChoiceKind {
     Free,
     /// No alternative is needed, because any linearization can be rearranged to include this
     /// choice.
@@ -168,23 +170,23 @@ enum Manner {
 
 struct Choice {
     operation: usize,
-    manner: Manner,
+    kind: ChoiceKind,
     before: Content,
-    demand_before: Demand,
+    constraint_before: Constraint,
 }
 
 /// The constraint that the last choice places on the next choice.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Demand {
+enum Constraint {
     Nothing,
     /// The next operation must observe the value, because the write was chosen only for that
     /// purpose.
-    Sight,
+    MustObserve,
 }
 
 /// Counts of the unchosen operations that refer to one value.
 #[derive(Clone, Copy, Default)]
-struct Left {
+struct Remaining {
     /// Operations that must observe the value.
     see: usize,
     /// Operations that may observe the value.
@@ -196,50 +198,50 @@ struct Left {
 struct Search<'a> {
     operations: &'a [Operation],
     /// A circular linked list whose sentinel is at index 0.
-    lines: Vec<Line>,
+    lines: Vec<ListNode>,
     /// The positions of each operation's invocation and completion in `lines`. The completion of an
     /// indeterminate operation is 0.
-    places: Vec<(usize, usize)>,
+    positions: Vec<(usize, usize)>,
     /// For each indeterminate operation, the equivalent operation that must be chosen first.
     earlier: Vec<Option<usize>>,
     is_chosen: Vec<bool>,
-    left: BTreeMap<Content, Left>,
+    remaining: BTreeMap<Content, Remaining>,
     /// `open` counts the unchosen definite operations. `unlike` counts the unchosen failed
     /// compare-and-swaps and conditional deletes.
     open: usize,
-    unlike: usize,
+    mismatches: usize,
     /// The next list position to examine, and the kind of choice to look for.
     cursor: usize,
-    looking: Manner,
+    pass: ChoiceKind,
     content: Content,
-    demand: Demand,
-    share: u128,
+    constraint: Constraint,
+    hash: u128,
     chosen: Vec<Choice>,
-    entered: BTreeSet<u128>,
+    visited: BTreeSet<u128>,
 }
 
 impl<'a> Search<'a> {
     fn new(operations: &'a [Operation]) -> Self {
-        let (lines, places) = list(operations);
+        let (lines, positions) = list(operations);
         let mut search = Self {
             operations,
             cursor: lines[0].next,
             lines,
-            places,
+            positions,
             earlier: earlier(operations),
             is_chosen: vec![false; operations.len()],
-            left: BTreeMap::new(),
+            remaining: BTreeMap::new(),
             open: 0,
-            unlike: 0,
-            looking: Manner::Forced,
+            mismatches: 0,
+            pass: ChoiceKind::Forced,
             content: None,
-            demand: Demand::Nothing,
-            share: 0,
+            constraint: Constraint::Nothing,
+            hash: 0,
             chosen: Vec::new(),
-            entered: BTreeSet::new(),
+            visited: BTreeSet::new(),
         };
         for operation in 0..operations.len() {
-            search.count(operation, Counted::Left);
+            search.count(operation, ChoiceState::Remaining);
         }
         search
     }
@@ -248,11 +250,11 @@ impl<'a> Search<'a> {
     /// `false` if the search is exhausted.
     fn advance(&mut self) -> bool {
         let line = self.lines[self.cursor];
-        if self.cursor == 0 || line.is_answer {
-            if self.looking == Manner::Free {
-                return self.take_back();
+        if self.cursor == 0 || line.is_completion {
+            if self.pass == ChoiceKind::Free {
+                return self.backtrack();
             }
-            self.looking = Manner::Free;
+            self.pass = ChoiceKind::Free;
             self.cursor = self.lines[0].next;
             return true;
         }
@@ -267,21 +269,21 @@ impl<'a> Search<'a> {
     /// the current pass.
     fn after(&mut self, operation: usize) -> Option<Content> {
         let action = self.operations[operation].action;
-        if self.is_forced(operation) != (self.looking == Manner::Forced) {
+        if self.is_forced(operation) != (self.pass == ChoiceKind::Forced) {
             return None;
         }
         let after = action.apply(self.content)?;
-        if self.looking == Manner::Forced {
+        if self.pass == ChoiceKind::Forced {
             return Some(after);
         }
         let waits = self.earlier[operation].is_some_and(|earlier| !self.is_chosen[earlier]);
         let may_see = action.seen().is_some() || matches!(action, Action::Remove(_));
-        let unseen = self.demand == Demand::Sight && !may_see;
+        let unseen = self.constraint == Constraint::MustObserve && !may_see;
         if waits || unseen || self.is_needed(operation, after) {
             return None;
         }
         let state = self.state_with(operation, after);
-        self.entered.insert(state).then_some(after)
+        self.visited.insert(state).then_some(after)
     }
 
     /// Returns whether choosing this operation as soon as it is legal loses no solution.
@@ -289,10 +291,10 @@ impl<'a> Search<'a> {
         match self.operations[operation].action {
             Action::Read(_) | Action::Unlike(_) => true,
             Action::Write(new) => {
-                let here = self.left.get(&self.content).copied().unwrap_or_default();
-                new == NOBODYS
+                let here = self.remaining.get(&self.content).copied().unwrap_or_default();
+                new == UNOBSERVED
                     && self.operations[operation].is_certain()
-                    && self.unlike == 0
+                    && self.mismatches == 0
                     && here.see + here.may_see == 0
             }
             Action::Swap(..) | Action::Remove(_) => false,
@@ -302,59 +304,66 @@ impl<'a> Search<'a> {
     /// Returns whether `operation` would overwrite a value that another operation must observe and
     /// that cannot be written again.
     fn is_needed(&self, operation: usize, after: Content) -> bool {
-        let here = self.left.get(&self.content).copied().unwrap_or_default();
+        let here = self.remaining.get(&self.content).copied().unwrap_or_default();
         let sees_it = self.operations[operation].is_certain()
             && self.operations[operation].action.seen().is_some();
         after != self.content && here.put == 0 && here.see > usize::from(sees_it)
     }
 
-    fn demanded_by(&self, operation: usize) -> Demand {
+    fn constraint_after(&self, operation: usize) -> Constraint {
         let operation = &self.operations[operation];
         let changes = operation.action.written().is_some();
-        if changes && !operation.is_certain() { Demand::Sight } else { Demand::Nothing }
+        if changes && !operation.is_certain() {
+            Constraint::MustObserve
+        } else {
+            Constraint::Nothing
+        }
     }
 
     fn state_with(&self, operation: usize, content: Content) -> u128 {
         let content = content.map_or(0, |number| number.wrapping_add(1) | 1 << 63);
-        let demand = u64::from(self.demanded_by(operation) == Demand::Sight) << 62;
-        self.share ^ share_of(operation) ^ spread(content ^ demand ^ 0x25a5_a5a5_a5a5_a5a5)
+        let constraint =
+            u64::from(self.constraint_after(operation) == Constraint::MustObserve) << 62;
+        self.hash
+            ^ operation_hash(operation)
+            ^ hash128(content ^ constraint ^ 0x25a5_a5a5_a5a5_a5a5)
     }
 
     fn choose(&mut self, operation: usize, after: Content) {
         self.chosen.push(Choice {
             operation,
-            manner: self.looking,
+            kind: self.pass,
             before: self.content,
-            demand_before: self.demand,
+            constraint_before: self.constraint,
         });
         self.content = after;
-        self.demand = self.demanded_by(operation);
-        self.share ^= share_of(operation);
+        self.constraint = self.constraint_after(operation);
+        self.hash ^= operation_hash(operation);
         self.is_chosen[operation] = true;
-        self.count(operation, Counted::Chosen);
-        let (begin, end) = self.places[operation];
-        self.lift(begin);
+        self.count(operation, ChoiceState::Chosen);
+        let (begin, end) = self.positions[operation];
+        self.unlink(begin);
         if end != 0 {
-            self.lift(end);
+            self.unlink(end);
         }
-        self.looking = Manner::Forced;
+        self.pass = ChoiceKind::Forced;
         self.cursor = self.lines[0].next;
     }
 
-    fn take_back(&mut self) -> bool {
+    fn backtrack(&mut self) -> bool {
         while let Some(choice) = self.chosen.pop() {
             let operation = choice.operation;
             self.content = choice.before;
-            self.demand = choice.demand_before;
-            self.share ^= share_of(operation);
+            self.constraint = choice.constraint_before;
+            self.hash ^= operation_hash(operation);
             self.is_chosen[operation] = false;
-            self.count(operation, Counted::Left);
-            let (begin, end) = self.places[operation];
+            self.count(operation, ChoiceState::Remaining);
+            let (begin, end) = self.positions[operation];
             if end != 0 {
-                self.restore(end);
+                self.relink(end);
             }
-            self.restore(begin);
-            if choice.manner == Manner::Free {
+            self.relink(begin);
+            if choice.kind == ChoiceKind::Free {
                 self.cursor = self.lines[begin].next;
                 return true;
             }
@@ -362,90 +371,90 @@ impl<'a> Search<'a> {
         false
     }
 
-    fn count(&mut self, operation: usize, as_what: Counted) {
+    fn count(&mut self, operation: usize, state: ChoiceState) {
         let Operation { action, .. } = self.operations[operation];
         let certain = self.operations[operation].is_certain();
-        let add = |count: &mut usize| match as_what {
-            Counted::Left => *count += 1,
-            Counted::Chosen => *count -= 1,
+        let add = |count: &mut usize| match state {
+            ChoiceState::Remaining => *count += 1,
+            ChoiceState::Chosen => *count -= 1,
         };
         if certain {
             add(&mut self.open);
         }
         if let Action::Unlike(_) | Action::Remove(_) = action {
-            add(&mut self.unlike);
+            add(&mut self.mismatches);
         }
         if let Some(seen) = action.seen() {
-            let left = self.left.entry(seen).or_default();
-            add(if certain { &mut left.see } else { &mut left.may_see });
+            let remaining = self.remaining.entry(seen).or_default();
+            add(if certain { &mut remaining.see } else { &mut remaining.may_see });
         }
         if let Some(new) = action.written() {
-            add(&mut self.left.entry(new).or_default().put);
+            add(&mut self.remaining.entry(new).or_default().put);
         }
     }
 
-    fn lift(&mut self, place: usize) {
-        let Line { next, previous, .. } = self.lines[place];
+    fn unlink(&mut self, index: usize) {
+        let ListNode { next, previous, .. } = self.lines[index];
         self.lines[previous].next = next;
         self.lines[next].previous = previous;
     }
 
-    fn restore(&mut self, place: usize) {
-        let Line { next, previous, .. } = self.lines[place];
-        self.lines[previous].next = place;
-        self.lines[next].previous = place;
+    fn relink(&mut self, index: usize) {
+        let ListNode { next, previous, .. } = self.lines[index];
+        self.lines[previous].next = index;
+        self.lines[next].previous = index;
     }
 }
 
 #[derive(Clone, Copy)]
-enum Counted {
-    Left,
+enum ChoiceState {
+    Remaining,
     Chosen,
 }
 
 /// Builds the circular list of invocations and completions, and returns it with the positions of
 /// each operation.
-fn list(operations: &[Operation]) -> (Vec<Line>, Vec<(usize, usize)>) {
-    let mut told: Vec<(u64, usize, bool)> = Vec::new();
+fn list(operations: &[Operation]) -> (Vec<ListNode>, Vec<(usize, usize)>) {
+    let mut events: Vec<(u64, usize, bool)> = Vec::new();
     for (number, operation) in operations.iter().enumerate() {
-        told.push((operation.begins, number, false));
+        events.push((operation.begins, number, false));
         if operation.is_certain() {
-            told.push((operation.ends, number, true));
+            events.push((operation.ends, number, true));
         }
     }
-    told.sort_unstable();
-    let count = told.len();
-    let mut lines = vec![Line { operation: 0, is_answer: false, next: 0, previous: count }];
-    let mut places = vec![(0, 0); operations.len()];
-    for (place, (_, operation, is_answer)) in told.into_iter().enumerate() {
-        let next = if place + 1 == count { 0 } else { place + 2 };
-        lines.push(Line { operation, is_answer, next, previous: place });
-        lines[place].next = place + 1;
-        let (begin, end) = &mut places[operation];
-        *(if is_answer { end } else { begin }) = place + 1;
+    events.sort_unstable();
+    let count = events.len();
+    let mut lines = vec![ListNode { operation: 0, is_completion: false, next: 0, previous: count }];
+    let mut positions = vec![(0, 0); operations.len()];
+    for (index, (_, operation, is_completion)) in events.into_iter().enumerate() {
+        let next = if index + 1 == count { 0 } else { index + 2 };
+        lines.push(ListNode { operation, is_completion, next, previous: index });
+        lines[index].next = index + 1;
+        let (begin, end) = &mut positions[operation];
+        *(if is_completion { end } else { begin }) = index + 1;
     }
-    (lines, places)
+    (lines, positions)
 }
 
 /// Returns, for each indeterminate operation, the most recent earlier indeterminate operation with
 /// the same action.
 fn earlier(operations: &[Operation]) -> Vec<Option<usize>> {
     let mut order: Vec<usize> =
-        (0..operations.len()).filter(|place| !operations[*place].is_certain()).collect();
-    order.sort_by_key(|place| operations[*place].begins);
+        (0..operations.len()).filter(|index| !operations[*index].is_certain()).collect();
+    order.sort_by_key(|index| operations[*index].begins);
     let mut last: BTreeMap<Action, usize> = BTreeMap::new();
     let mut earlier = vec![None; operations.len()];
-    for place in order {
-        earlier[place] = last.insert(operations[place].action, place);
+    for index in order {
+        earlier[index] = last.insert(operations[index].action, index);
     }
     earlier
 }
 
-fn share_of(operation: usize) -> u128 {
-    spread(operation as u64)
+fn operation_hash(operation: usize) -> u128 {
+    hash128(operation as u64)
 }
 
-fn spread(number: u64) -> u128 {
+fn hash128(number: u64) -> u128 {
     let high = mix(number ^ 0x6a09_e667_f3bc_c908);
     (u128::from(high) << 64) | u128::from(mix(high ^ number.rotate_left(32)))
 }

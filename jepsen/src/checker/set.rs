@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::call::{Call, by_key, calls, numbers};
-use super::regular::Stale;
+use super::regular::StalePolicy;
 use super::{Verdict, Violation};
 use crate::history::{Entry, Kind};
 
@@ -20,7 +20,7 @@ use crate::history::{Entry, Kind};
 ///
 /// # Errors
 /// Returns an error if a value is not a number or an array of numbers.
-pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
+pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("set");
     let calls = calls(entries)?;
     let mut counts = Counts::default();
@@ -33,7 +33,7 @@ pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
     if counts.never_read > 0 {
         verdict.doubt(format!("acknowledged elements without a later read: {}", counts.never_read));
     }
-    counts.tell(&mut verdict);
+    counts.add_stats(&mut verdict);
     Ok(verdict)
 }
 
@@ -54,7 +54,7 @@ struct Counts {
 }
 
 impl Counts {
-    fn tell(mut self, verdict: &mut Verdict) {
+    fn add_stats(mut self, verdict: &mut Verdict) {
         for (name, count) in [
             ("acknowledged", self.acknowledged),
             ("stable", self.stable),
@@ -72,10 +72,13 @@ impl Counts {
             ("ms until lost (p50, p99, max)", &mut self.lost_after),
         ] {
             times.sort_unstable();
-            let at = |share: usize| times.get((times.len() * share / 100).min(times.len() - 1));
+            let at = |percentile: usize| {
+                times.get((times.len() * percentile / 100).min(times.len() - 1))
+            };
             if !times.is_empty() {
-                let shown = [50, 99, 100].map(|share| at(share).map_or(0, |time| time / 1_000_000));
-                verdict.figure(name, format!("{}, {}, {}", shown[0], shown[1], shown[2]));
+                let elements = [50, 99, 100]
+                    .map(|percentile| at(percentile).map_or(0, |time| time / 1_000_000));
+                verdict.figure(name, format!("{}, {}, {}", elements[0], elements[1], elements[2]));
             }
         }
     }
@@ -84,7 +87,7 @@ impl Counts {
 struct Read<'a> {
     call: Call<'a>,
     /// Number of occurrences of each element in the response.
-    shown: BTreeMap<u64, usize>,
+    elements: BTreeMap<u64, usize>,
 }
 
 struct Set<'a> {
@@ -102,20 +105,20 @@ impl<'a> Set<'a> {
                     adds.insert(element, call);
                 }
             } else if call.outcome() == Kind::Ok {
-                let mut shown = BTreeMap::new();
+                let mut elements = BTreeMap::new();
                 for element in numbers(call.value())? {
-                    *shown.entry(element).or_default() += 1;
+                    *elements.entry(element).or_default() += 1;
                 }
-                reads.push(Read { call, shown });
+                reads.push(Read { call, elements });
             }
         }
         Ok(Self { name, adds, reads })
     }
 
-    fn check(&self, stale: Stale, verdict: &mut Verdict, counts: &mut Counts) {
+    fn check(&self, stale: StalePolicy, verdict: &mut Verdict, counts: &mut Counts) {
         for read in &self.reads {
-            for (element, times) in &read.shown {
-                if let Some(violation) = self.check_shown(read, *element, *times) {
+            for (element, times) in &read.elements {
+                if let Some(violation) = self.check_returned(read, *element, *times) {
                     counts.unexpected += 1;
                     verdict.violate(violation);
                 }
@@ -129,9 +132,9 @@ impl<'a> Set<'a> {
         }
     }
 
-    fn check_shown(&self, read: &Read<'a>, element: u64, times: usize) -> Option<Violation> {
+    fn check_returned(&self, read: &Read<'a>, element: u64, times: usize) -> Option<Violation> {
         let add = self.adds.get(&element);
-        let what = match add {
+        let message = match add {
             Some(add) if !add.may_be() => {
                 format!("a read contains {element}, although its add definitely failed")
             }
@@ -143,44 +146,44 @@ impl<'a> Set<'a> {
             }
             _ => format!("a read contains {element}, which cannot have been added by then"),
         };
-        Some(Violation::of(Some(self.name), what, add.into_iter().chain([&read.call])))
+        Some(Violation::of(Some(self.name), message, add.into_iter().chain([&read.call])))
     }
 
     fn check_element(
         &self,
         element: u64,
         add: &Call<'a>,
-        stale: Stale,
+        stale: StalePolicy,
         counts: &mut Counts,
     ) -> Option<Violation> {
-        let shows = |read: &&Read<'_>| read.shown.contains_key(&element);
-        let first = self.reads.iter().filter(shows).min_by_key(|read| read.call.ends());
+        let contains = |read: &&Read<'_>| read.elements.contains_key(&element);
+        let first = self.reads.iter().filter(contains).min_by_key(|read| read.call.ends());
         let acknowledged = add.is_ok().then_some(*add);
         let known =
             acknowledged.into_iter().chain(first.map(|read| read.call)).min_by_key(Call::ends)?;
-        let present = self.reads.iter().filter(shows).max_by_key(|read| read.call.begins());
-        let absent = self.reads.iter().filter(|read| !shows(read) && known.precedes(&read.call));
+        let present = self.reads.iter().filter(contains).max_by_key(|read| read.call.begins());
+        let absent = self.reads.iter().filter(|read| !contains(read) && known.precedes(&read.call));
         let absent = absent.max_by_key(|read| read.call.begins());
         if !add.is_ok() {
             counts.recovered += 1;
         }
         let after = |read: &Read<'_>| read.call.begin.time.saturating_sub(end_time(&known));
         let Some(absent) = absent else {
-            let told = present.is_some_and(|read| known.begins() < read.call.begins());
-            counts.stable += usize::from(told);
-            counts.never_read += usize::from(!told && present.is_none());
-            counts.stable_after.extend(told.then_some(0));
+            let confirmed = present.is_some_and(|read| known.begins() < read.call.begins());
+            counts.stable += usize::from(confirmed);
+            counts.never_read += usize::from(!confirmed && present.is_none());
+            counts.stable_after.extend(confirmed.then_some(0));
             return None;
         };
         let is_lost = present.is_none_or(|present| present.call.begins() < absent.call.begins());
         if is_lost {
             counts.lost += 1;
             counts.lost_after.push(present.map_or(0, after));
-            let what = format!(
+            let message = format!(
                 "element {element} is lost: it was known to be in the set, but the last read \
                  omits it"
             );
-            return Some(Violation::of(Some(self.name), what, [add, &known, &absent.call]));
+            return Some(Violation::of(Some(self.name), message, [add, &known, &absent.call]));
         }
         counts.stable += 1;
         counts.stable_after.push(after(absent));
@@ -188,15 +191,17 @@ impl<'a> Set<'a> {
             // Both reads overlap the add. A regular set may return the element in the first read
             // and omit it in the second.
             counts.inversions += 1;
-            let what =
+            let message =
                 format!("element {element} was read during its add, but a later read omits it");
-            return (stale == Stale::Inversion)
-                .then(|| Violation::of(Some(self.name), what, [add, &known, &absent.call]));
+            return (stale == StalePolicy::Inversion)
+                .then(|| Violation::of(Some(self.name), message, [add, &known, &absent.call]));
         }
         counts.stale += 1;
-        let what =
+        let message =
             format!("element {element} was known to be in the set, but a later read omits it");
-        stale.is_breach().then(|| Violation::of(Some(self.name), what, [add, &known, &absent.call]))
+        stale
+            .is_breach()
+            .then(|| Violation::of(Some(self.name), message, [add, &known, &absent.call]))
     }
 }
 

@@ -14,24 +14,24 @@ use super::{Verdict, Violation};
 use crate::history::{Entry, Kind};
 
 /// Checks that values are retained and replaced according to their contexts. A read may return at
-/// most `shown_max` siblings.
+/// most `siblings_max` siblings.
 ///
 /// A read at `strict` or `all` must also reflect all earlier writes at those levels.
 ///
 /// # Errors
 /// Returns an error if a value is not a write number or an array of write numbers.
-pub fn check(entries: &[Entry], shown_max: usize) -> anyhow::Result<Verdict> {
+pub fn check(entries: &[Entry], siblings_max: usize) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("siblings");
     let calls = calls(entries)?;
-    let marked = final_reads_begin(entries);
+    let marker = final_reads_begin(entries);
     let mut counts = Counts::default();
     for (key, calls) in by_key(&calls, &["read", "write", "delete"]) {
-        let key = Key::of(key, &calls)?;
-        let from = marked.unwrap_or_else(|| key.settled());
+        let key = KeyHistory::of(key, &calls)?;
+        let from = marker.unwrap_or_else(|| key.last_completion());
         for read in &key.reads {
-            let demand = Demand::of(&read.call, from);
-            key.check_read(read, demand, shown_max, &mut verdict);
-            counts.widest = counts.widest.max(read.values.len());
+            let visibility = Visibility::of(&read.call, from);
+            key.check_read(read, visibility, siblings_max, &mut verdict);
+            counts.max_siblings = counts.max_siblings.max(read.values.len());
         }
         key.check_end(from, &mut verdict, &mut counts);
     }
@@ -43,22 +43,22 @@ pub fn check(entries: &[Entry], shown_max: usize) -> anyhow::Result<Verdict> {
         verdict.doubt(format!("written keys without a final read: {unread}"));
     }
     verdict.figure("acknowledged values", counts.values);
-    verdict.figure("maximum siblings per read", counts.widest);
-    verdict.figure("final siblings", counts.standing);
+    verdict.figure("maximum siblings per read", counts.max_siblings);
+    verdict.figure("final siblings", counts.final_siblings);
     Ok(verdict)
 }
 
 #[derive(Default)]
 struct Counts {
     values: usize,
-    widest: usize,
-    standing: usize,
+    max_siblings: usize,
+    final_siblings: usize,
     unread: usize,
 }
 
 /// The acknowledged writes that a read must reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Demand {
+enum Visibility {
     /// All writes, because the read is a final read.
     All,
     /// The writes at `strict` or `all`, because the read also used one of these levels.
@@ -67,7 +67,7 @@ enum Demand {
     None,
 }
 
-impl Demand {
+impl Visibility {
     fn of(read: &Call<'_>, finals_from: u64) -> Self {
         if read.begins() > finals_from {
             Self::All
@@ -115,7 +115,7 @@ enum Covers {
     /// The values that the context covers.
     Values(BTreeSet<u64>),
     /// Any values that a delete without a context found.
-    WhatItFound,
+    AnyFound,
 }
 
 struct Read<'a> {
@@ -123,7 +123,7 @@ struct Read<'a> {
     values: BTreeSet<u64>,
 }
 
-struct Key<'a> {
+struct KeyHistory<'a> {
     name: &'a str,
     changes: Vec<Change<'a>>,
     reads: Vec<Read<'a>>,
@@ -131,10 +131,10 @@ struct Key<'a> {
     written: BTreeMap<u64, usize>,
     /// For each value, the indexes in `changes` of the writes whose contexts definitely cover it.
     covered: BTreeMap<u64, Vec<usize>>,
-    denied: BTreeMap<u64, Call<'a>>,
+    failed: BTreeMap<u64, Call<'a>>,
 }
 
-impl<'a> Key<'a> {
+impl<'a> KeyHistory<'a> {
     fn of(name: &'a str, calls: &[Call<'a>]) -> anyhow::Result<Self> {
         let contexts = contexts(calls)?;
         let mut key = Self {
@@ -143,7 +143,7 @@ impl<'a> Key<'a> {
             reads: Vec::new(),
             written: BTreeMap::new(),
             covered: BTreeMap::new(),
-            denied: BTreeMap::new(),
+            failed: BTreeMap::new(),
         };
         for &call in calls {
             match (call.f(), call.outcome()) {
@@ -154,65 +154,71 @@ impl<'a> Key<'a> {
                 ("read", _) => {}
                 (_, Kind::Fail) => {
                     let value = call.begin.value.as_u64();
-                    key.denied.extend(value.map(|value| (value, call)));
+                    key.failed.extend(value.map(|value| (value, call)));
                 }
-                _ => key.take_in(call, &contexts),
+                _ => key.add_change(call, &contexts),
             }
         }
         Ok(key)
     }
 
-    fn take_in(&mut self, call: Call<'a>, contexts: &BTreeMap<&str, BTreeSet<u64>>) {
-        let place = self.changes.len();
+    fn add_change(&mut self, call: Call<'a>, contexts: &BTreeMap<&str, BTreeSet<u64>>) {
+        let index = self.changes.len();
         let covers = match &call.begin.context {
             Some(context) => {
                 Covers::Values(contexts.get(context.as_str()).cloned().unwrap_or_default())
             }
-            None if call.f() == "delete" => Covers::WhatItFound,
+            None if call.f() == "delete" => Covers::AnyFound,
             None => Covers::Values(BTreeSet::new()),
         };
         if let Covers::Values(values) = &covers {
             for &value in values {
-                self.covered.entry(value).or_default().push(place);
+                self.covered.entry(value).or_default().push(index);
             }
         }
         let value = if call.f() == "delete" { None } else { call.begin.value.as_u64() };
-        self.written.extend(value.map(|value| (value, place)));
+        self.written.extend(value.map(|value| (value, index)));
         self.changes.push(Change { call, value, covers });
     }
 
     /// Returns the index of the last completion among all changes.
-    fn settled(&self) -> u64 {
+    fn last_completion(&self) -> u64 {
         let line = |change: &Change<'_>| change.call.end.map_or(u64::MAX, |end| end.index);
         self.changes.iter().map(line).max().unwrap_or(0)
     }
 
-    fn check_read(&self, read: &Read<'a>, demand: Demand, shown_max: usize, verdict: &mut Verdict) {
-        if read.values.len() > shown_max {
-            let what = format!("a read returned too many siblings: {}", read.values.len());
-            verdict.violate(Violation::of(Some(self.name), what, [&read.call]));
+    fn check_read(
+        &self,
+        read: &Read<'a>,
+        visibility: Visibility,
+        siblings_max: usize,
+        verdict: &mut Verdict,
+    ) {
+        if read.values.len() > siblings_max {
+            let message = format!("a read returned too many siblings: {}", read.values.len());
+            verdict.violate(Violation::of(Some(self.name), message, [&read.call]));
         }
         for &value in &read.values {
-            let wrong = self
-                .invented(read, value)
-                .or_else(|| self.beside_successor(read, value))
-                .or_else(|| self.returned(read, value, demand));
-            if let Some(violation) = wrong {
+            let anomaly = self
+                .check_source(read, value)
+                .or_else(|| self.check_successor(read, value))
+                .or_else(|| self.check_resurrection(read, value, visibility));
+            if let Some(violation) = anomaly {
                 verdict.violate(violation);
             }
         }
-        for violation in self.missing(read, demand) {
+        for violation in self.missing(read, visibility) {
             verdict.violate(violation);
         }
     }
 
-    fn invented(&self, read: &Read<'a>, value: u64) -> Option<Violation> {
-        let write = self.written.get(&value).map(|place| &self.changes[*place]);
+    fn check_source(&self, read: &Read<'a>, value: u64) -> Option<Violation> {
+        let write = self.written.get(&value).map(|index| &self.changes[*index]);
         if write.is_some_and(|write| write.call.begins() < read.call.ends()) {
             return None;
         }
-        let denied = self.denied.get(&value);
-        let what = match denied {
+        let failed = self.failed.get(&value);
+        let message = match failed {
             Some(_) => {
                 format!("a read returned value {value}, although its write definitely failed")
             }
@@ -220,94 +226,101 @@ impl<'a> Key<'a> {
                 format!("a read returned value {value}, which cannot have been written by then")
             }
         };
-        Some(Violation::of(Some(self.name), what, denied.into_iter().chain([&read.call])))
+        Some(Violation::of(Some(self.name), message, failed.into_iter().chain([&read.call])))
     }
 
     /// Checks that a value is not a sibling of the write that replaced it. This rule applies at
     /// every level.
-    fn beside_successor(&self, read: &Read<'a>, value: u64) -> Option<Violation> {
+    fn check_successor(&self, read: &Read<'a>, value: u64) -> Option<Violation> {
         let successor = self.successors(value).find(|successor| {
             successor.value.is_some_and(|successor| read.values.contains(&successor))
         })?;
-        let what = format!(
+        let message = format!(
             "a read returned value {value} together with value {}, whose context covered it",
             successor.value.unwrap_or_default()
         );
-        Some(self.violation(what, value, [&successor.call, &read.call]))
+        Some(self.violation(message, value, [&successor.call, &read.call]))
     }
 
     /// Checks that a value was not already replaced by a write that the read must reflect.
-    fn returned(&self, read: &Read<'a>, value: u64, demand: Demand) -> Option<Violation> {
+    fn check_resurrection(
+        &self,
+        read: &Read<'a>,
+        value: u64,
+        visibility: Visibility,
+    ) -> Option<Violation> {
         let replaced = |successor: &&Change<'_>| {
             let call = &successor.call;
-            call.is_ok() && call.precedes(&read.call) && demand.includes(call)
+            call.is_ok() && call.precedes(&read.call) && visibility.includes(call)
         };
         let successor = self.successors(value).find(replaced)?;
-        let what = format!(
+        let message = format!(
             "a read returned value {value}, which an earlier write with a covering context had \
              replaced"
         );
-        Some(self.violation(what, value, [&successor.call, &read.call]))
+        Some(self.violation(message, value, [&successor.call, &read.call]))
     }
 
     /// Returns a violation for each acknowledged value that the read wrongly omits.
-    fn missing(&self, read: &Read<'a>, demand: Demand) -> Vec<Violation> {
-        if demand == Demand::None {
+    fn missing(&self, read: &Read<'a>, visibility: Visibility) -> Vec<Violation> {
+        if visibility == Visibility::None {
             return Vec::new();
         }
-        let gone = self.rightly_gone(read);
+        let omittable = self.may_be_omitted(read);
         let due = self.changes.iter().filter(|write| {
-            write.call.is_ok() && write.call.precedes(&read.call) && demand.includes(&write.call)
+            write.call.is_ok()
+                && write.call.precedes(&read.call)
+                && visibility.includes(&write.call)
         });
         due.filter_map(|write| {
             let value = write.value?;
-            if read.values.contains(&value) || gone.contains(&value) {
+            if read.values.contains(&value) || omittable.contains(&value) {
                 return None;
             }
-            let what = format!(
+            let message = format!(
                 "value {value} is lost: it was acknowledged, and no write's context covered it"
             );
-            Some(self.violation(what, value, [&read.call]))
+            Some(self.violation(message, value, [&read.call]))
         })
         .collect()
     }
 
     /// Returns the values that a read may omit. An indeterminate write whose value never appears
     /// has replaced nothing.
-    fn rightly_gone(&self, read: &Read<'_>) -> BTreeSet<u64> {
+    fn may_be_omitted(&self, read: &Read<'_>) -> BTreeSet<u64> {
         let by_then = |change: &&Change<'_>| change.call.begins() < read.call.ends();
-        let blind = |change: &&Change<'_>| matches!(change.covers, Covers::WhatItFound);
+        let blind = |change: &&Change<'_>| matches!(change.covers, Covers::AnyFound);
         let blind = self.changes.iter().filter(by_then).filter(blind);
         let taken_until = blind.map(|change| change.call.ends()).max();
-        let mut gone: BTreeSet<u64> = BTreeSet::new();
+        let mut omittable: BTreeSet<u64> = BTreeSet::new();
         // A write is invoked after the values that it replaces. In reverse order, every possible
         // successor of a change is therefore processed before the change itself.
         for change in self.changes.iter().rev().filter(by_then) {
             if taken_until.is_some_and(|ends| ends > change.call.begins()) {
-                gone.extend(change.value);
+                omittable.extend(change.value);
             }
-            let shows = |value: u64| read.values.contains(&value) || gone.contains(&value);
+            let shows = |value: u64| read.values.contains(&value) || omittable.contains(&value);
             let took_effect = change.call.is_ok() || change.value.is_none_or(shows);
             if let (true, Covers::Values(values)) = (took_effect, &change.covers) {
-                gone.extend(values);
+                omittable.extend(values);
             }
         }
-        gone
+        omittable
     }
 
     fn successors(&self, value: u64) -> impl Iterator<Item = &Change<'a>> {
-        let places = self.covered.get(&value).into_iter().flatten();
-        places.map(|place| &self.changes[*place])
+        let indexes = self.covered.get(&value).into_iter().flatten();
+        indexes.map(|index| &self.changes[*index])
     }
 
     fn violation<'c>(
         &'c self,
-        what: String,
+        message: String,
         value: u64,
         calls: impl IntoIterator<Item = &'c Call<'c>>,
     ) -> Violation {
-        let write = self.written.get(&value).map(|place| &self.changes[*place].call);
-        Violation::of(Some(self.name), what, write.into_iter().chain(calls))
+        let write = self.written.get(&value).map(|index| &self.changes[*index].call);
+        Violation::of(Some(self.name), message, write.into_iter().chain(calls))
     }
 
     /// Checks that all final reads agree, except for differences that indeterminate operations
@@ -322,32 +335,36 @@ impl<'a> Key<'a> {
             counts.unread += usize::from(acknowledged > 0);
             return;
         };
-        counts.standing += last.values.len();
+        counts.final_siblings += last.values.len();
         for pair in finals.windows(2) {
             let (before, after) = (pair[0], pair[1]);
-            let came = after.values.difference(&before.values);
-            let went = before.values.difference(&after.values);
-            let explained = came.clone().all(|value| self.may_come_late(*value))
-                && went.clone().all(|value| self.may_go_late(*value));
+            let appeared = after.values.difference(&before.values);
+            let disappeared = before.values.difference(&after.values);
+            let explained = appeared.clone().all(|value| self.may_appear_late(*value))
+                && disappeared.clone().all(|value| self.may_disappear_late(*value));
             if !explained {
-                let values: Vec<u64> = came.chain(went).copied().collect();
-                let what = format!("two final reads differ in the values {values:?}");
-                verdict.violate(Violation::of(Some(self.name), what, [&before.call, &after.call]));
+                let values: Vec<u64> = appeared.chain(disappeared).copied().collect();
+                let message = format!("two final reads differ in the values {values:?}");
+                verdict.violate(Violation::of(
+                    Some(self.name),
+                    message,
+                    [&before.call, &after.call],
+                ));
             }
         }
     }
 
-    fn may_come_late(&self, value: u64) -> bool {
-        let write = self.written.get(&value).map(|place| &self.changes[*place]);
+    fn may_appear_late(&self, value: u64) -> bool {
+        let write = self.written.get(&value).map(|index| &self.changes[*index]);
         write.is_some_and(|write| write.call.ends() == u64::MAX)
     }
 
-    fn may_go_late(&self, value: u64) -> bool {
+    fn may_disappear_late(&self, value: u64) -> bool {
         let unknown = |change: &Change<'_>| change.call.ends() == u64::MAX;
         self.successors(value).any(unknown)
             || self
                 .changes
                 .iter()
-                .any(|change| unknown(change) && matches!(change.covers, Covers::WhatItFound))
+                .any(|change| unknown(change) && matches!(change.covers, Covers::AnyFound))
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::regular::Stale;
+use super::regular::StalePolicy;
 use super::{
     Finding, Verdict, content, counter, last_write, linearizable, listing, progress, regular, set,
     siblings, versions,
@@ -31,14 +31,14 @@ impl Workload {
     #[must_use]
     pub fn of_history(entries: &[Entry]) -> Self {
         let mut reads = entries.iter().filter(|entry| entry.f == "read");
-        let shows_several = reads.any(|read| read.value.is_array());
+        let has_array_reads = reads.any(|read| read.value.is_array());
         let adds = entries.iter().any(|entry| entry.f == "add");
         let has_context = entries.iter().any(|entry| entry.context.is_some());
-        let does = |f: &str| entries.iter().any(|entry| entry.f == f);
-        match (adds, shows_several) {
-            (false, _) if does("versions") => Self::Versions,
+        let has_function = |f: &str| entries.iter().any(|entry| entry.f == f);
+        match (adds, has_array_reads) {
+            (false, _) if has_function("versions") => Self::Versions,
             // Single-value keys also have contexts, but the siblings workload never uses cas.
-            (false, _) if does("cas") => Self::Register,
+            (false, _) if has_function("cas") => Self::Register,
             (true, true) => Self::Set,
             (true, false) => Self::Counter,
             (false, several) if several || has_context => Self::Siblings,
@@ -49,7 +49,7 @@ impl Workload {
 
 /// The guarantee that a consistency level gives for registers, sets and listings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Promise {
+pub enum Guarantee {
     /// `strong`: the calls on each key are linearizable.
     Linearizable,
     /// `strict` and `all`: reads observe acknowledged writes.
@@ -58,7 +58,7 @@ pub enum Promise {
     Converging,
 }
 
-impl Promise {
+impl Guarantee {
     /// Returns the guarantee of `level`.
     #[must_use]
     pub fn of_level(level: &str) -> Self {
@@ -77,22 +77,22 @@ impl Promise {
         levels.map(Self::of_level).max().unwrap_or(Self::Regular)
     }
 
-    const fn stale(self) -> Stale {
+    const fn stale(self) -> StalePolicy {
         match self {
-            Self::Linearizable => Stale::Inversion,
-            Self::Regular => Stale::Violation,
-            Self::Converging => Stale::Counted,
+            Self::Linearizable => StalePolicy::Inversion,
+            Self::Regular => StalePolicy::Violation,
+            Self::Converging => StalePolicy::Counted,
         }
     }
 }
 
 /// The requirements that a history is checked against.
 #[derive(Clone, Copy, Debug)]
-pub struct Demands {
+pub struct Requirements {
     /// The workload that the clients ran.
     pub workload: Workload,
     /// The consistency guarantee.
-    pub promise: Promise,
+    pub promise: Guarantee,
     /// The maximum clock skew between nodes.
     pub skew: Duration,
     /// The time after the last fault from which every request must be served.
@@ -101,14 +101,14 @@ pub struct Demands {
     pub siblings_max: usize,
 }
 
-impl Demands {
+impl Requirements {
     /// Returns the default requirements for a run on one machine without clock faults. The skew is
     /// not zero, because two timestamps from the same millisecond may be in either order.
     #[must_use]
-    pub const fn usual(workload: Workload, promise: Promise) -> Self {
+    pub const fn usual(workload: Workload, guarantee: Guarantee) -> Self {
         Self {
             workload,
-            promise,
+            promise: guarantee,
             skew: Duration::from_millis(20),
             progress_within: Duration::from_secs(30),
             // Each side of a network partition can accumulate 16 siblings.
@@ -119,39 +119,39 @@ impl Demands {
     /// Formats the requirements for reports.
     #[must_use]
     pub fn told(&self) -> String {
-        let promise = match self.promise {
-            Promise::Linearizable => "linearizable (strong)",
-            Promise::Regular => "regular (strict)",
-            Promise::Converging => "converging (eventual)",
+        let guarantee = match self.promise {
+            Guarantee::Linearizable => "linearizable (strong)",
+            Guarantee::Regular => "regular (strict)",
+            Guarantee::Converging => "converging (eventual)",
         };
         let workload = format!("{:?}", self.workload).to_lowercase();
         format!(
-            "{workload}, {promise}; clock skew up to {} ms, available {:.1} s after the last fault",
+            "{workload}, {guarantee}; clock skew up to {} ms, available {:.1} s after the last fault",
             self.skew.as_millis(),
             self.progress_within.as_secs_f64()
         )
     }
 }
 
-/// Runs all checkers that apply to `demands` and returns their verdicts.
+/// Runs all checkers that apply to `requirements` and returns their verdicts.
 ///
 /// # Errors
 /// Returns an error if the history is not valid for the workload.
-pub fn check(entries: &[Entry], demands: &Demands) -> anyhow::Result<Vec<Verdict>> {
-    let stale = demands.promise.stale();
+pub fn check(entries: &[Entry], requirements: &Requirements) -> anyhow::Result<Vec<Verdict>> {
+    let stale = requirements.promise.stale();
     let lists = entries.iter().any(|entry| entry.f == "list");
-    let mut verdicts = match demands.workload {
+    let mut verdicts = match requirements.workload {
         Workload::Register => {
-            let mut verdicts = match demands.promise {
-                Promise::Linearizable => vec![linearizable::check(entries)?],
-                Promise::Regular => Vec::new(),
-                Promise::Converging => vec![last_write::check(entries, demands.skew)?],
+            let mut verdicts = match requirements.promise {
+                Guarantee::Linearizable => vec![linearizable::check(entries)?],
+                Guarantee::Regular => Vec::new(),
+                Guarantee::Converging => vec![last_write::check(entries, requirements.skew)?],
             };
             verdicts.push(regular::check(entries, stale)?);
             verdicts.push(content::check(entries)?);
             verdicts
         }
-        Workload::Siblings => vec![siblings::check(entries, demands.siblings_max)?],
+        Workload::Siblings => vec![siblings::check(entries, requirements.siblings_max)?],
         Workload::Set => vec![set::check(entries, stale)?],
         Workload::Counter => vec![counter::check(entries)?],
         Workload::Versions => vec![versions::check(entries)?, content::check(entries)?],
@@ -159,7 +159,7 @@ pub fn check(entries: &[Entry], demands: &Demands) -> anyhow::Result<Vec<Verdict
     if lists {
         verdicts.push(listing::check(entries, stale)?);
     }
-    verdicts.push(progress::check(entries, demands.progress_within)?);
+    verdicts.push(progress::check(entries, requirements.progress_within)?);
     Ok(verdicts)
 }
 
@@ -204,7 +204,7 @@ impl FromStr for Workload {
     }
 }
 
-impl FromStr for Promise {
+impl FromStr for Guarantee {
     type Err = UnknownName;
 
     fn from_str(text: &str) -> Result<Self, UnknownName> {

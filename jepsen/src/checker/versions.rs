@@ -24,25 +24,25 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("versions");
     let calls = calls(entries)?;
     let from = final_reads_begin(entries).unwrap_or(0);
-    let (mut made, mut shown, mut reads, mut unread) = (0, 0, 0, 0);
+    let (mut created, mut listed, mut reads, mut unread) = (0, 0, 0, 0);
     for (name, calls) in by_key(&calls, &FUNCTIONS) {
-        let key = Key::of(name, &calls, from)?;
-        made += key.made.len();
-        unread += usize::from(key.lists.is_empty() && !key.made.is_empty());
+        let key = KeyHistory::of(name, &calls, from)?;
+        created += key.created.len();
+        unread += usize::from(key.lists.is_empty() && !key.created.is_empty());
         for list in &key.lists {
-            shown += list.shown.len();
+            listed += list.listed.len();
             key.check_list(list, &mut verdict);
         }
         reads += key.check_reads(&mut verdict);
     }
-    if made == 0 {
+    if created == 0 {
         verdict.doubt("no version was acknowledged");
     }
     if unread > 0 {
         verdict.doubt(format!("written keys without a final listing: {unread}"));
     }
-    verdict.figure("versions acknowledged", made);
-    verdict.figure("versions listed", shown);
+    verdict.figure("versions acknowledged", created);
+    verdict.figure("versions listed", listed);
     verdict.figure("reads compared with listings", reads);
     Ok(verdict)
 }
@@ -50,42 +50,42 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
 struct List<'a> {
     call: Call<'a>,
     /// The listed versions, newest first.
-    shown: Vec<ListedVersion>,
+    listed: Vec<ListedVersion>,
 }
 
 /// The operations on one key.
-struct Key<'a> {
+struct KeyHistory<'a> {
     name: &'a str,
     /// The call that created each known version.
-    made: BTreeMap<&'a str, Call<'a>>,
+    created: BTreeMap<&'a str, Call<'a>>,
     /// Acknowledged writes that returned no version ID.
-    nameless: Vec<Call<'a>>,
+    without_id: Vec<Call<'a>>,
     /// Indeterminate calls, each of which may have created an unknown version.
-    doubtful: Vec<Call<'a>>,
+    indeterminate: Vec<Call<'a>>,
     /// The calls that may have deleted each version.
     deleted: BTreeMap<&'a str, Vec<Call<'a>>>,
     lists: Vec<List<'a>>,
     reads: Vec<Call<'a>>,
 }
 
-impl<'a> Key<'a> {
+impl<'a> KeyHistory<'a> {
     fn of(name: &'a str, calls: &[Call<'a>], from: u64) -> anyhow::Result<Self> {
         let mut key = Self {
             name,
-            made: BTreeMap::new(),
-            nameless: Vec::new(),
-            doubtful: Vec::new(),
+            created: BTreeMap::new(),
+            without_id: Vec::new(),
+            indeterminate: Vec::new(),
             deleted: BTreeMap::new(),
             lists: Vec::new(),
             reads: Vec::new(),
         };
         for &call in calls.iter().filter(|call| call.may_be()) {
             let is_final = call.is_ok() && call.begins() >= from;
-            let told = call.end.and_then(|end| end.version.as_deref());
-            match (call.f(), told) {
+            let version_id = call.end.and_then(|end| end.version.as_deref());
+            match (call.f(), version_id) {
                 ("versions", _) if is_final => {
-                    let shown = Vec::<ListedVersion>::deserialize(call.value())?;
-                    key.lists.push(List { call, shown });
+                    let listed = Vec::<ListedVersion>::deserialize(call.value())?;
+                    key.lists.push(List { call, listed });
                 }
                 ("read", _) if call.is_ok() => key.reads.push(call),
                 ("versions" | "read", _) => {}
@@ -93,11 +93,11 @@ impl<'a> Key<'a> {
                     let version = call.begin.version.as_deref().unwrap_or_default();
                     key.deleted.entry(version).or_default().push(call);
                 }
-                _ if call.outcome() == Kind::Info => key.doubtful.push(call),
+                _ if call.outcome() == Kind::Info => key.indeterminate.push(call),
                 (_, Some(version)) => {
-                    key.made.insert(version, call);
+                    key.created.insert(version, call);
                 }
-                ("write", None) => key.nameless.push(call),
+                ("write", None) => key.without_id.push(call),
                 // The delete found no object, so it created no marker.
                 (_, None) => {}
             }
@@ -106,45 +106,45 @@ impl<'a> Key<'a> {
     }
 
     fn check_list(&self, list: &List<'a>, verdict: &mut Verdict) {
-        let shown: BTreeSet<&str> = list.shown.iter().map(|one| one.id.as_str()).collect();
-        let mut violate = |what: String, calls: &[Call<'_>]| {
+        let listed: BTreeSet<&str> = list.listed.iter().map(|one| one.id.as_str()).collect();
+        let mut violate = |message: String, calls: &[Call<'_>]| {
             let calls = calls.iter().chain([&list.call]);
-            verdict.violate(Violation::of(Some(self.name), what, calls));
+            verdict.violate(Violation::of(Some(self.name), message, calls));
         };
-        for (version, maker) in &self.made {
+        for (version, creator) in &self.created {
             let deletions = self.deletions(version);
             let before = |one: &&Call<'_>| one.is_ok() && one.precedes(&list.call);
-            let may_be = deletions.iter().any(|one| one.begins() < list.call.ends());
-            if !shown.contains(version) && maker.precedes(&list.call) && !may_be {
-                violate(format!("version {version} is missing but was never deleted"), &[*maker]);
+            let may_be_deleted = deletions.iter().any(|one| one.begins() < list.call.ends());
+            if !listed.contains(version) && creator.precedes(&list.call) && !may_be_deleted {
+                violate(format!("version {version} is missing but was never deleted"), &[*creator]);
             }
             if let Some(deletion) =
-                deletions.iter().find(before).filter(|_| shown.contains(version))
+                deletions.iter().find(before).filter(|_| listed.contains(version))
             {
-                let what = format!("version {version} is listed after it was deleted");
-                violate(what, &[*maker, *deletion]);
+                let message = format!("version {version} is listed after it was deleted");
+                violate(message, &[*creator, *deletion]);
             }
         }
-        let strangers: Vec<&&str> =
-            shown.iter().filter(|version| !self.made.contains_key(**version)).collect();
+        let unknown: Vec<&&str> =
+            listed.iter().filter(|version| !self.created.contains_key(**version)).collect();
         let by_then = |call: &&Call<'_>| call.begins() < list.call.ends();
-        let most = self.doubtful.iter().filter(by_then).count();
-        if strangers.len() > most {
-            let what = format!(
-                "unknown versions {strangers:?} are listed, but indeterminate calls explain at \
+        let most = self.indeterminate.iter().filter(by_then).count();
+        if unknown.len() > most {
+            let message = format!(
+                "unknown versions {unknown:?} are listed, but indeterminate calls explain at \
                  most {most}"
             );
-            violate(what, &self.doubtful);
+            violate(message, &self.indeterminate);
         }
-        if shown.len() < list.shown.len() {
+        if listed.len() < list.listed.len() {
             violate("a version is listed twice".to_owned(), &[]);
         }
-        if list.shown.iter().enumerate().any(|(place, one)| one.latest != (place == 0)) {
+        if list.listed.iter().enumerate().any(|(index, one)| one.latest != (index == 0)) {
             violate("the newest version is not the only version marked as current".to_owned(), &[]);
         }
         if let Some((newer, older)) = self.out_of_order(list) {
-            let what = "a version is listed as newer than one that was written later".to_owned();
-            violate(what, &[newer, older]);
+            let message = "a version is listed as newer than one that was written later".to_owned();
+            violate(message, &[newer, older]);
         }
     }
 
@@ -152,45 +152,47 @@ impl<'a> Key<'a> {
     /// completed. Returns both writes.
     fn out_of_order(&self, list: &List<'a>) -> Option<(Call<'a>, Call<'a>)> {
         let mut first: Option<Call<'a>> = None;
-        for one in &list.shown {
-            let Some(maker) = self.made.get(one.id.as_str()) else { continue };
-            if let Some(newer) = first.filter(|newer| newer.precedes(maker)) {
-                return Some((newer, *maker));
+        for one in &list.listed {
+            let Some(creator) = self.created.get(one.id.as_str()) else { continue };
+            if let Some(newer) = first.filter(|newer| newer.precedes(creator)) {
+                return Some((newer, *creator));
             }
-            first = first.into_iter().chain([*maker]).min_by_key(Call::ends);
+            first = first.into_iter().chain([*creator]).min_by_key(Call::ends);
         }
         None
     }
 
     /// Checks one read in isolation. Returns a violation if the read returned a deleted version or
     /// missed an existing version.
-    fn misread(&self, read: &Call<'a>) -> Option<Violation> {
+    fn check_read(&self, read: &Call<'a>) -> Option<Violation> {
         let end = read.end.filter(|end| end.error.is_none())?;
         let source = match end.version.as_deref() {
             Some(version) => {
                 let mut deletions = self.deletions(version).iter();
                 if let Some(deletion) = deletions.find(|one| one.is_ok() && one.precedes(read)) {
-                    let what = format!("a read returned version {version} after it was deleted");
-                    return Some(Violation::of(Some(self.name), what, [deletion, read]));
+                    let message = format!("a read returned version {version} after it was deleted");
+                    return Some(Violation::of(Some(self.name), message, [deletion, read]));
                 }
                 // A version from an unknown write cannot be ordered, so skip the check.
-                Some(self.made.get(version)?)
+                Some(self.created.get(version)?)
             }
             None if end.value.is_null() => None,
             None => return None,
         };
-        let missed = |version: &str, maker: &Call<'a>| {
+        let missed = |version: &str, creator: &Call<'a>| {
             let may_be_gone =
                 || self.deletions(version).iter().any(|one| one.begins() < read.ends());
             let is_newer = || match source {
-                Some(source) => source.precedes(maker),
-                None => maker.f() == "write" && !self.may_be_hidden(maker, read),
+                Some(source) => source.precedes(creator),
+                None => creator.f() == "write" && !self.may_be_hidden(creator, read),
             };
-            maker.precedes(read) && !may_be_gone() && is_newer()
+            creator.precedes(read) && !may_be_gone() && is_newer()
         };
-        let (version, maker) = self.made.iter().find(|(version, maker)| missed(version, maker))?;
-        let what = format!("a read missed version {version}, which existed before the read began");
-        Some(Violation::of(Some(self.name), what, [maker, read]))
+        let (version, creator) =
+            self.created.iter().find(|(version, creator)| missed(version, creator))?;
+        let message =
+            format!("a read missed version {version}, which existed before the read began");
+        Some(Violation::of(Some(self.name), message, [creator, read]))
     }
 
     fn deletions(&self, version: &str) -> &[Call<'a>] {
@@ -198,46 +200,49 @@ impl<'a> Key<'a> {
     }
 
     /// Returns whether `read` may have found a delete marker that is newer than the version written
-    /// by `maker`.
-    fn may_be_hidden(&self, maker: &Call<'a>, read: &Call<'a>) -> bool {
-        let mut others = self.made.values().chain(&self.doubtful);
-        others.any(|one| one.f() == "delete" && one.begins() < read.ends() && !one.precedes(maker))
+    /// by `creator`.
+    fn may_be_hidden(&self, creator: &Call<'a>, read: &Call<'a>) -> bool {
+        let mut others = self.created.values().chain(&self.indeterminate);
+        others
+            .any(|one| one.f() == "delete" && one.begins() < read.ends() && !one.precedes(creator))
     }
 
     /// Checks all reads. A read between two identical listings is also compared with them. Returns
     /// the number of reads compared.
     fn check_reads(&self, verdict: &mut Verdict) -> usize {
-        for write in &self.nameless {
-            let what = "a write was acknowledged without a version ID";
-            verdict.violate(Violation::of(Some(self.name), what, [write]));
+        for write in &self.without_id {
+            let message = "a write was acknowledged without a version ID";
+            verdict.violate(Violation::of(Some(self.name), message, [write]));
         }
         let mut compared = 0;
         for read in &self.reads {
-            if let Some(violation) = self.misread(read) {
+            if let Some(violation) = self.check_read(read) {
                 verdict.violate(violation);
             }
             let before = self.lists.iter().rev().find(|list| list.call.precedes(read));
             let after = self.lists.iter().find(|list| read.precedes(&list.call));
             let (Some(before), Some(after)) = (before, after) else { continue };
-            if before.shown != after.shown {
+            if before.listed != after.listed {
                 continue;
             }
             compared += 1;
-            let current = before.shown.first().filter(|one| !one.marker);
+            let current = before.listed.first().filter(|one| !one.marker);
             let current = current.map(|one| one.id.as_str());
             let version = read.end.and_then(|end| end.version.as_deref());
-            let maker = version.and_then(|version| self.made.get(version));
+            let creator = version.and_then(|version| self.created.get(version));
             if version != current {
-                let what = format!(
+                let message = format!(
                     "a read returned version {version:?}, but the current version is \
                          {current:?}"
                 );
                 let calls = [&before.call, read, &after.call];
-                verdict.violate(Violation::of(Some(self.name), what, calls));
-            } else if let Some(maker) = maker.filter(|maker| maker.begin.value != *read.value()) {
-                let what =
+                verdict.violate(Violation::of(Some(self.name), message, calls));
+            } else if let Some(creator) =
+                creator.filter(|creator| creator.begin.value != *read.value())
+            {
+                let message =
                     "a read returned a body that differs from the body written for its version";
-                verdict.violate(Violation::of(Some(self.name), what, [maker, read]));
+                verdict.violate(Violation::of(Some(self.name), message, [creator, read]));
             }
         }
         compared

@@ -8,55 +8,55 @@
 use std::collections::BTreeSet;
 
 use super::register::{Action, Content};
-use super::search::{Found, Operation, search};
+use super::search::{Operation, SearchOutcome, search};
 
 /// Work limit for all searches of one minimization, in operations examined.
-const LOOKED_AT_MAX: usize = 20_000_000;
+const WORK_MAX: usize = 20_000_000;
 
 /// Operations paired with their indexes in the original history.
-pub type Kept = Vec<(usize, Operation)>;
+pub type Witness = Vec<(usize, Operation)>;
 type Fails<'f> = dyn FnMut(&[(usize, Operation)]) -> bool + 'f;
 
 /// Returns a non-linearizable subset of `operations`, which must not be linearizable up to `line`.
 /// Operations appear as they were known at that line. A `Swap` becomes a `Write` if its comparison
 /// is not needed.
 #[must_use]
-pub fn shorten(operations: &[Operation], line: u64, states_max: usize) -> Kept {
-    let mut kept: Kept = operations
+pub fn minimize(operations: &[Operation], line: u64, states_max: usize) -> Witness {
+    let mut witness: Witness = operations
         .iter()
         .enumerate()
-        .filter_map(|(place, operation)| Some((place, operation.known_at(line)?)))
+        .filter_map(|(index, operation)| Some((index, operation.known_at(line)?)))
         .collect();
-    let mut looked_at = 0;
-    let mut fails = |kept: &[(usize, Operation)]| {
-        if looked_at > LOOKED_AT_MAX {
+    let mut work = 0;
+    let mut fails = |witness: &[(usize, Operation)]| {
+        if work > WORK_MAX {
             return false;
         }
-        let operations: Vec<Operation> = kept.iter().map(|(_, operation)| *operation).collect();
-        let searched = search(&operations, states_max);
-        looked_at += operations.len() + 10 * searched.states;
-        searched.found == Found::None
+        let operations: Vec<Operation> = witness.iter().map(|(_, operation)| *operation).collect();
+        let result = search(&operations, states_max);
+        work += operations.len() + 10 * result.states;
+        result.found == SearchOutcome::None
     };
     loop {
-        let before = kept.clone();
-        drop_parts(&mut kept, &mut fails);
-        relax_swaps(&mut kept, &mut fails);
-        if kept == before {
-            return kept;
+        let before = witness.clone();
+        remove_chunks(&mut witness, &mut fails);
+        relax_swaps(&mut witness, &mut fails);
+        if witness == before {
+            return witness;
         }
     }
 }
 
 /// Removes as many operations as possible, in chunks of decreasing size.
-fn drop_parts(kept: &mut Kept, fails: &mut Fails<'_>) {
-    let mut size = kept.len().div_ceil(2).max(1);
+fn remove_chunks(witness: &mut Witness, fails: &mut Fails<'_>) {
+    let mut size = witness.len().div_ceil(2).max(1);
     loop {
         let mut from = 0;
-        while from < kept.len() {
-            let to = (from + size).min(kept.len());
-            let rest = without(kept, from..to);
-            if rest.len() < kept.len() && fails(&rest) {
-                *kept = rest;
+        while from < witness.len() {
+            let to = (from + size).min(witness.len());
+            let rest = without(witness, from..to);
+            if rest.len() < witness.len() && fails(&rest) {
+                *witness = rest;
             } else {
                 from = to;
             }
@@ -68,43 +68,43 @@ fn drop_parts(kept: &mut Kept, fails: &mut Fails<'_>) {
     }
 }
 
-/// Returns `kept` without the removable operations in `range`. An observation is always removable.
+/// Returns `witness` without the removable operations in `range`. An observation is always removable.
 /// A write is removable if no remaining operation observed it and no remaining precondition result
 /// could depend on it.
-fn without(kept: &Kept, range: std::ops::Range<usize>) -> Kept {
+fn without(witness: &Witness, range: std::ops::Range<usize>) -> Witness {
     let observes = |operation: &Operation| operation.action.written().is_none();
     let stays =
-        |place: usize, operation: &Operation| !(range.contains(&place) && observes(operation));
+        |index: usize, operation: &Operation| !(range.contains(&index) && observes(operation));
     let rest: Vec<(usize, &(usize, Operation))> =
-        kept.iter().enumerate().filter(|(place, (_, one))| stays(*place, one)).collect();
-    let unlike = |one: &&(usize, &(usize, Operation))| {
+        witness.iter().enumerate().filter(|(index, (_, one))| stays(*index, one)).collect();
+    let is_conditional = |one: &&(usize, &(usize, Operation))| {
         matches!(one.1.1.action, Action::Unlike(_) | Action::Remove(_))
     };
-    let conditions = rest.iter().any(|one| unlike(&one));
+    let conditions = rest.iter().any(|one| is_conditional(&one));
     let seen: BTreeSet<Content> =
         rest.iter().filter_map(|(_, (_, one))| one.action.seen()).collect();
     let needed = |operation: &Operation| {
         conditions || operation.action.written().is_none_or(|written| seen.contains(&written))
     };
     rest.into_iter()
-        .filter(|(place, (_, one))| {
-            !range.contains(place) || matches!(one.action, Action::Swap(..)) || needed(one)
+        .filter(|(index, (_, one))| {
+            !range.contains(index) || matches!(one.action, Action::Swap(..)) || needed(one)
         })
-        .map(|(_, kept)| *kept)
+        .map(|(_, witness)| *witness)
         .collect()
 }
 
 /// Replaces swaps with plain writes where the violation persists, so that the witness needs fewer
 /// writes.
-fn relax_swaps(kept: &mut Kept, fails: &mut Fails<'_>) {
-    for place in 0..kept.len() {
-        let Action::Swap(_, new) = kept[place].1.action else {
+fn relax_swaps(witness: &mut Witness, fails: &mut Fails<'_>) {
+    for index in 0..witness.len() {
+        let Action::Swap(_, new) = witness[index].1.action else {
             continue;
         };
-        let strict = kept[place].1.action;
-        kept[place].1.action = Action::Write(new);
-        if !fails(kept) {
-            kept[place].1.action = strict;
+        let original = witness[index].1.action;
+        witness[index].1.action = Action::Write(new);
+        if !fails(witness) {
+            witness[index].1.action = original;
         }
     }
 }

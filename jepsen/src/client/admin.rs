@@ -30,7 +30,7 @@ impl Client {
                 body: body.to_string().into(),
             },
         };
-        let reply = self.send(node, call).await.map_err(|silence| silence.to_string())?;
+        let reply = self.send(node, call).await.map_err(|error| error.to_string())?;
         if !reply.status.is_success() {
             return Err(describe(&reply));
         }

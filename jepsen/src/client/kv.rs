@@ -9,7 +9,7 @@ use http::{Method, StatusCode};
 use quorate::client::{ClientRequest, HttpResponse, KvPrecondition, TransportError, target};
 use serde::Deserialize;
 
-use super::{Client, Outcome, describe, judge_write, judge_write_as};
+use super::{Client, Outcome, classify_write, classify_write_with_prefix, describe};
 use crate::history::{CONDITION, RACE};
 
 /// The request and response header that carries a causal context.
@@ -17,7 +17,7 @@ const CONTEXT: &str = "x-quorate-context";
 
 /// Error text of a write to a strong key that repeatedly lost races with other writes. The
 /// precondition was not evaluated, and nothing was changed.
-const OVERTAKEN: &str = "always ahead";
+const LOST_RACE_MESSAGE: &str = "always ahead";
 
 /// The result of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct Values {
 
 /// The response to a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct WriteResponse {
     /// The causal context of the write, or `None` if the key has other siblings.
     pub context: Option<String>,
     /// The HLC timestamp, if the store returned one.
@@ -61,7 +61,7 @@ impl Client {
         let headers = vec![("accept", "application/json".to_owned())];
         let call =
             ClientRequest { target: target(&path, &query), headers, ..ClientRequest::default() };
-        judge_read(self.send(node, call).await)
+        classify_read(self.send(node, call).await)
     }
 
     /// Writes a key. A write with a context replaces the values that the context covers. For a
@@ -72,7 +72,7 @@ impl Client {
         (bucket, key): (&str, &str),
         body: Bytes,
         base: KvPrecondition<'_>,
-    ) -> Outcome<Told> {
+    ) -> Outcome<WriteResponse> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
         let call = ClientRequest {
@@ -81,7 +81,7 @@ impl Client {
             headers,
             body: body.into(),
         };
-        judge_change(self.send(node, call).await).map(|reply| told(&reply))
+        classify_change(self.send(node, call).await).map(|reply| write_response(&reply))
     }
 
     /// Deletes the values that the context covers, or all values found if there is no context.
@@ -90,7 +90,7 @@ impl Client {
         node: SocketAddr,
         (bucket, key): (&str, &str),
         base: KvPrecondition<'_>,
-    ) -> Outcome<Told> {
+    ) -> Outcome<WriteResponse> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
         let call = ClientRequest {
@@ -99,29 +99,29 @@ impl Client {
             headers,
             ..ClientRequest::default()
         };
-        judge_change(self.send(node, call).await).map(|reply| told(&reply))
+        classify_change(self.send(node, call).await).map(|reply| write_response(&reply))
     }
 }
 
-fn told(reply: &HttpResponse) -> Told {
-    Told { context: reply.header(CONTEXT), stamp: reply.header("x-quorate-stamp") }
+fn write_response(reply: &HttpResponse) -> WriteResponse {
+    WriteResponse { context: reply.header(CONTEXT), stamp: reply.header("x-quorate-stamp") }
 }
 
-/// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
+/// Classifies a response like [`classify_write`], and also identifies failed preconditions and lost
 /// races.
-fn judge_change(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
-    let word = match &reply {
+fn classify_change(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
+    let prefix = match &reply {
         Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED => CONDITION,
-        Ok(reply) if describe(reply).contains(OVERTAKEN) => RACE,
-        _ => return judge_write(reply),
+        Ok(reply) if describe(reply).contains(LOST_RACE_MESSAGE) => RACE,
+        _ => return classify_write(reply),
     };
-    judge_write_as(word, reply)
+    classify_write_with_prefix(prefix, reply)
 }
 
-fn judge_read(reply: Result<HttpResponse, TransportError>) -> Outcome<Values> {
+fn classify_read(reply: Result<HttpResponse, TransportError>) -> Outcome<Values> {
     let reply = match reply {
         Ok(reply) => reply,
-        Err(silence) => return Outcome::Fail(silence.to_string()),
+        Err(error) => return Outcome::Fail(error.to_string()),
     };
     match reply.status {
         StatusCode::OK | StatusCode::MULTIPLE_CHOICES => match values(&reply) {
@@ -145,7 +145,7 @@ fn values(reply: &HttpResponse) -> Option<Values> {
 #[cfg(test)]
 mod tests {
     use super::super::tests::reply;
-    use super::{Outcome, Values, judge_change, judge_read};
+    use super::{Outcome, Values, classify_change, classify_read};
     use crate::history::{CONDITION, RACE};
 
     #[test]
@@ -154,21 +154,21 @@ mod tests {
 
         let values = vec!["blue".into(), "green".into()];
         let read = Values { values, context: Some("c".to_owned()) };
-        assert_eq!(judge_read(reply(300, None, two)), Outcome::Ok(read));
+        assert_eq!(classify_read(reply(300, None, two)), Outcome::Ok(read));
     }
 
     #[test]
-    fn only_a_missing_key_is_absence() {
+    fn only_no_such_key_counts_as_absent() {
         let absent = reply(404, None, r#"{"code":"no_such_key"}"#);
         let bucket = reply(404, None, r#"{"code":"no_such_bucket"}"#);
 
-        assert_eq!(judge_read(absent), Outcome::Ok(Values::default()));
-        assert!(matches!(judge_read(bucket), Outcome::Fail(_)));
-        assert!(matches!(judge_read(reply(200, None, "{")), Outcome::Fail(_)));
+        assert_eq!(classify_read(absent), Outcome::Ok(Values::default()));
+        assert!(matches!(classify_read(bucket), Outcome::Fail(_)));
+        assert!(matches!(classify_read(reply(200, None, "{")), Outcome::Fail(_)));
     }
 
     #[test]
-    fn a_missed_condition_is_told_from_a_lost_race_and_from_a_refusal() {
+    fn failed_precondition_lost_race_and_rejection_are_distinguished() {
         let ahead = r#"{"code":"slow_down","message":"other writes were always ahead"}"#;
         let busy = r#"{"code":"slow_down","message":"64 bodies are on their way in"}"#;
         let cases = [
@@ -176,10 +176,10 @@ mod tests {
             (reply(503, Some("none"), ahead), RACE),
             (reply(503, Some("none"), busy), "503"),
         ];
-        for (reply, word) in cases {
-            let Outcome::Fail(reason) = judge_change(reply) else { panic!("{word}") };
-            assert!(reason.starts_with(word), "{reason}");
+        for (reply, prefix) in cases {
+            let Outcome::Fail(reason) = classify_change(reply) else { panic!("{prefix}") };
+            assert!(reason.starts_with(prefix), "{reason}");
         }
-        assert!(matches!(judge_change(reply(503, Some("unknown"), "")), Outcome::Info(_)));
+        assert!(matches!(classify_change(reply(503, Some("unknown"), "")), Outcome::Info(_)));
     }
 }

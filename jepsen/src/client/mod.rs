@@ -18,13 +18,13 @@ use quorate::client::{
 };
 use quorate::env::OsClock;
 
-use crate::place::TOKEN;
+use crate::node_location::TOKEN;
 
 /// The header that reports whether a failed operation may have taken effect.
 const OUTCOME: &str = "x-quorate-outcome";
 
 /// Timeout for unsigned GET requests.
-const PLAIN_PATIENCE: Duration = Duration::from_secs(5);
+const PLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The outcome of an operation from the client's point of view.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,43 +57,43 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that signs its requests and uses `patience` as the request timeout.
+    /// Creates a client that signs its requests and uses `timeout` as the request timeout.
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be created.
     pub fn new(
         credentials: Credentials,
         clock: Arc<OsClock>,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<Self> {
         let access_key_id = credentials.access_key_id.clone();
         let authorization = Authorization::Signature(Signer::new(credentials));
-        Self::of(authorization, access_key_id, clock, patience)
+        Self::of(authorization, access_key_id, clock, timeout)
     }
 
     /// Creates a client without credentials.
     ///
     /// # Errors
     /// Returns the same errors as [`Client::new`].
-    pub fn nobody(clock: Arc<OsClock>, patience: Duration) -> anyhow::Result<Self> {
-        Self::of(Authorization::Nobody, String::new(), clock, patience)
+    pub fn nobody(clock: Arc<OsClock>, timeout: Duration) -> anyhow::Result<Self> {
+        Self::of(Authorization::Nobody, String::new(), clock, timeout)
     }
 
     /// Creates a client that authenticates with the admin token.
     ///
     /// # Errors
     /// Returns the same errors as [`Client::new`].
-    pub fn administrator(clock: Arc<OsClock>, patience: Duration) -> anyhow::Result<Self> {
-        Self::of(Authorization::Token(TOKEN.to_owned()), String::new(), clock, patience)
+    pub fn administrator(clock: Arc<OsClock>, timeout: Duration) -> anyhow::Result<Self> {
+        Self::of(Authorization::Token(TOKEN.to_owned()), String::new(), clock, timeout)
     }
 
     fn of(
         authorization: Authorization,
         access_key_id: String,
         clock: Arc<OsClock>,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<Self> {
-        let http = HttpClient::new(authorization, &Trust::Nobody, clock.clone(), patience)?;
+        let http = HttpClient::new(authorization, &Trust::Nobody, clock.clone(), timeout)?;
         Ok(Self { http: Arc::new(http), access_key_id, clock })
     }
 
@@ -119,7 +119,7 @@ impl Client {
         let authorization = token.map_or(Authorization::Nobody, Authorization::Token);
         let clock = self.clock.clone();
         let http: HttpClient =
-            HttpClient::new(authorization, &Trust::Nobody, clock, PLAIN_PATIENCE).ok()?;
+            HttpClient::new(authorization, &Trust::Nobody, clock, PLAIN_TIMEOUT).ok()?;
         let call = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
         let reply = http.ask(&Endpoint::from(address), call).await.ok()?;
         (reply.status == StatusCode::OK).then_some(reply.body)
@@ -135,28 +135,28 @@ impl Client {
 }
 
 /// Classifies the response to a write as successful, failed or indeterminate.
-pub(crate) fn judge_write(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
+pub(crate) fn classify_write(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
     match reply {
         Ok(reply) if reply.status.is_success() => Outcome::Ok(reply),
-        Ok(reply) if certainly_not_done(&reply) => Outcome::Fail(describe(&reply)),
+        Ok(reply) if is_definite_failure(&reply) => Outcome::Fail(describe(&reply)),
         Ok(reply) => Outcome::Info(describe(&reply)),
-        Err(silence) if silence.is_unsent() => Outcome::Fail(silence.to_string()),
-        Err(silence) => Outcome::Info(silence.to_string()),
+        Err(error) if error.is_unsent() => Outcome::Fail(error.to_string()),
+        Err(error) => Outcome::Info(error.to_string()),
     }
 }
 
-/// Classifies a response like [`judge_write`], and prefixes the reason of a failure with `word`.
-pub(crate) fn judge_write_as(
-    word: &str,
+/// Classifies a response like [`classify_write`], and prefixes the reason of a failure with `prefix`.
+pub(crate) fn classify_write_with_prefix(
+    prefix: &str,
     reply: Result<HttpResponse, TransportError>,
 ) -> Outcome<HttpResponse> {
-    match judge_write(reply) {
-        Outcome::Fail(reason) => Outcome::Fail(format!("{word}: {reason}")),
+    match classify_write(reply) {
+        Outcome::Fail(reason) => Outcome::Fail(format!("{prefix}: {reason}")),
         other => other,
     }
 }
 
-fn certainly_not_done(reply: &HttpResponse) -> bool {
+fn is_definite_failure(reply: &HttpResponse) -> bool {
     reply.status.is_client_error()
         || reply.status == StatusCode::SERVICE_UNAVAILABLE
             && reply.header(OUTCOME).as_deref() == Some("none")
@@ -166,14 +166,14 @@ fn certainly_not_done(reply: &HttpResponse) -> bool {
 pub(crate) fn describe(reply: &HttpResponse) -> String {
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     // S3 errors use capitalized XML elements, and the other APIs use lowercase JSON fields.
-    let told = |element: &str, field: &str| {
+    let lookup = |element: &str, field: &str| {
         let field = || Some(document.get(field)?.as_str()?.to_owned());
         reply.elements(element).pop().or_else(field)
     };
-    let code = told("Code", "code").unwrap_or_else(|| "no code".to_owned());
+    let code = lookup("Code", "code").unwrap_or_else(|| "no code".to_owned());
     let outcome = reply.header(OUTCOME).unwrap_or_else(|| "not reported".to_owned());
     let status = reply.status.as_u16();
-    match told("Message", "message") {
+    match lookup("Message", "message") {
         Some(message) => format!("{status} {code}, outcome {outcome}: {message}"),
         None => format!("{status} {code}, outcome {outcome}"),
     }
@@ -186,7 +186,7 @@ mod tests {
 
     use quorate::client::{HttpResponse, TransportError};
 
-    use super::{Outcome, judge_write};
+    use super::{Outcome, classify_write};
 
     pub(super) fn reply(
         status: u16,
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_uncertain_unless_the_answer_says_otherwise() {
+    fn write_is_indeterminate_unless_the_response_is_definite() {
         let kinds = [
             (reply(200, None, ""), "ok"),
             (reply(204, None, ""), "ok"),
@@ -216,7 +216,7 @@ mod tests {
             (Err(TransportError::BrokenOff(String::new())), "info"),
         ];
         for (number, (reply, expected)) in kinds.into_iter().enumerate() {
-            let kind = match judge_write(reply) {
+            let kind = match classify_write(reply) {
                 Outcome::Ok(_) => "ok",
                 Outcome::Fail(_) => "fail",
                 Outcome::Info(_) => "info",

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use quorate::client::{ClientRequest, Condition, HttpResponse, TransportError, target};
 
-use super::{Client, Outcome, describe, judge_write, judge_write_as};
+use super::{Client, Outcome, classify_write, classify_write_with_prefix, describe};
 use crate::history::{CONDITION, RACE};
 
 /// The header that selects a consistency level.
@@ -48,7 +48,7 @@ impl Client {
             headers,
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, call).await).map(|_| ())
     }
 
     /// Stores an object and returns its ETag.
@@ -71,7 +71,7 @@ impl Client {
             headers,
             body: body.into(),
         };
-        judge_conditional(self.send(node, call).await).map(|reply| etag(&reply))
+        classify_conditional(self.send(node, call).await).map(|reply| etag(&reply))
     }
 
     /// Deletes an object.
@@ -93,7 +93,7 @@ impl Client {
             headers,
             ..ClientRequest::default()
         };
-        judge_conditional(self.send(node, call).await).map(|_| ())
+        classify_conditional(self.send(node, call).await).map(|_| ())
     }
 
     /// Reads an object, or returns `None` if it does not exist. A read has no effect, so its
@@ -111,7 +111,7 @@ impl Client {
     ) -> Outcome<Option<Object>> {
         let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
         let call = ClientRequest { target: target(path, &[]), headers, ..ClientRequest::default() };
-        judge_read(self.send(node, call).await).map(|reply| {
+        classify_read(self.send(node, call).await).map(|reply| {
             reply.map(|reply| Object {
                 etag: etag(&reply),
                 level: reply.header(LEVEL),
@@ -129,7 +129,7 @@ impl Client {
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        match judge_write(self.send(node, call).await) {
+        match classify_write(self.send(node, call).await) {
             Outcome::Ok(reply) => match reply.elements("UploadId").pop() {
                 Some(id) => Outcome::Ok(id),
                 None => Outcome::Info("the response has no upload ID".to_owned()),
@@ -154,7 +154,7 @@ impl Client {
             body: body.into(),
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|reply| etag(&reply).unwrap_or_default())
+        classify_write(self.send(node, call).await).map(|reply| etag(&reply).unwrap_or_default())
     }
 
     /// Completes a multipart upload from the parts with these ETags, and returns the object's ETag.
@@ -178,7 +178,7 @@ impl Client {
             body: body.into(),
             ..ClientRequest::default()
         };
-        match judge_write(self.send(node, call).await) {
+        match classify_write(self.send(node, call).await) {
             // A slow completion sends status 200 before its result is known, so check the body.
             Outcome::Ok(reply) => match reply.elements("ETag").pop() {
                 Some(etag) => Outcome::Ok(Some(etag.replace("&quot;", "").replace('"', ""))),
@@ -201,7 +201,7 @@ impl Client {
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, call).await).map(|_| ())
     }
 
     /// Lists all keys that start with `prefix`, following pagination.
@@ -215,7 +215,7 @@ impl Client {
                 query.push(("continuation-token", &token));
             }
             let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
-            let page = match judge_read(self.send(node, call).await) {
+            let page = match classify_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => page,
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),
@@ -234,34 +234,34 @@ fn etag(reply: &HttpResponse) -> Option<String> {
     reply.header("etag").map(|etag| etag.trim_matches('"').to_owned())
 }
 
-/// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
+/// Classifies a response like [`classify_write`], and also identifies failed preconditions and lost
 /// races.
-fn judge_conditional(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
-    let word = match &reply {
+fn classify_conditional(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
+    let prefix = match &reply {
         // A missing object cannot match an ETag, so it counts as a failed precondition.
-        Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED || is_absence(reply) => {
+        Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED || is_no_such_key(reply) => {
             CONDITION
         }
         Ok(reply) if reply.status == StatusCode::CONFLICT => RACE,
-        _ => return judge_write(reply),
+        _ => return classify_write(reply),
     };
-    judge_write_as(word, reply)
+    classify_write_with_prefix(prefix, reply)
 }
 
-pub(super) fn judge_read(
+pub(super) fn classify_read(
     reply: Result<HttpResponse, TransportError>,
 ) -> Outcome<Option<HttpResponse>> {
     match reply {
         Ok(reply) if reply.status.is_success() => Outcome::Ok(Some(reply)),
-        Ok(reply) if is_absence(&reply) => Outcome::Ok(None),
+        Ok(reply) if is_no_such_key(&reply) => Outcome::Ok(None),
         Ok(reply) => Outcome::Fail(describe(&reply)),
-        Err(silence) => Outcome::Fail(silence.to_string()),
+        Err(error) => Outcome::Fail(error.to_string()),
     }
 }
 
 /// Returns whether the response is `NoSuchKey`. `NoSuchBucket` does not count, because all test
 /// buckets exist.
-fn is_absence(reply: &HttpResponse) -> bool {
+fn is_no_such_key(reply: &HttpResponse) -> bool {
     let code = reply.elements("Code").pop();
     reply.status == StatusCode::NOT_FOUND && code.as_deref() == Some("NoSuchKey")
 }
@@ -269,21 +269,21 @@ fn is_absence(reply: &HttpResponse) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::tests::reply;
-    use super::{Outcome, judge_conditional, judge_read};
+    use super::{Outcome, classify_conditional, classify_read};
     use crate::history::{CONDITION, RACE};
 
     #[test]
-    fn only_a_missing_key_is_absence() {
+    fn only_no_such_key_counts_as_absent() {
         let absent = reply(404, None, "<Error><Code>NoSuchKey</Code></Error>");
         let bucket = reply(404, None, "<Error><Code>NoSuchBucket</Code></Error>");
 
-        assert!(matches!(judge_read(absent), Outcome::Ok(None)));
-        assert!(matches!(judge_read(bucket), Outcome::Fail(_)));
-        assert!(matches!(judge_read(reply(503, None, "")), Outcome::Fail(_)));
+        assert!(matches!(classify_read(absent), Outcome::Ok(None)));
+        assert!(matches!(classify_read(bucket), Outcome::Fail(_)));
+        assert!(matches!(classify_read(reply(503, None, "")), Outcome::Fail(_)));
     }
 
     #[test]
-    fn a_missed_condition_is_told_from_a_lost_race_and_from_a_refusal() {
+    fn failed_precondition_lost_race_and_rejection_are_distinguished() {
         let absent = "<Error><Code>NoSuchKey</Code></Error>";
         let cases = [
             (reply(412, None, ""), CONDITION),
@@ -291,9 +291,9 @@ mod tests {
             (reply(409, None, ""), RACE),
             (reply(403, None, ""), "403"),
         ];
-        for (reply, word) in cases {
-            let Outcome::Fail(reason) = judge_conditional(reply) else { panic!("{word}") };
-            assert!(reason.starts_with(word), "{reason}");
+        for (reply, prefix) in cases {
+            let Outcome::Fail(reason) = classify_conditional(reply) else { panic!("{prefix}") };
+            assert!(reason.starts_with(prefix), "{reason}");
         }
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use http::Method;
 use quorate::client::{ClientRequest, elements, target};
 
-use super::s3::{PAGES_MAX, VERSION, judge_read};
-use super::{Client, Outcome, judge_write};
+use super::s3::{PAGES_MAX, VERSION, classify_read};
+use super::{Client, Outcome, classify_write};
 use crate::history::ListedVersion;
 
 impl Client {
@@ -23,7 +23,7 @@ impl Client {
             body: body.into(),
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, call).await).map(|_| ())
     }
 
     /// Stores an object and returns its version ID, if it has one.
@@ -39,7 +39,7 @@ impl Client {
             body: body.into(),
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
+        classify_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
 
     /// Permanently deletes `version`, or creates a delete marker if `version` is `None`. Returns
@@ -57,7 +57,7 @@ impl Client {
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
+        classify_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
 
     /// Lists the versions of all objects whose keys start with `prefix`, following pagination.
@@ -77,7 +77,7 @@ impl Client {
                 query.push(("version-id-marker", version));
             }
             let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
-            let page = match judge_read(self.send(node, call).await) {
+            let page = match classify_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => String::from_utf8_lossy(&page.body).into_owned(),
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),
@@ -113,7 +113,7 @@ mod tests {
     use super::{ListedVersion, versions};
 
     #[test]
-    fn versions_and_delete_markers_of_a_page_are_told_apart() {
+    fn versions_and_delete_markers_are_distinguished() {
         let page = "<ListVersionsResult><KeyMarker>a</KeyMarker>\
                     <DeleteMarker><Key>k</Key><VersionId>2</VersionId><IsLatest>true</IsLatest>\
                     </DeleteMarker><Version><Key>k</Key><VersionId>1</VersionId>\

@@ -8,14 +8,14 @@
 
 use serde_json::Value;
 
-use super::Processes;
+use super::ProcessNumbers;
 use crate::checker::register::FUNCTIONS;
 use crate::history::{Entry, Kind};
 
 /// Formats the history as EDN.
 #[must_use]
 pub fn edn(entries: &[Entry]) -> String {
-    let mut processes = Processes::of(entries);
+    let mut processes = ProcessNumbers::of(entries);
     entries.iter().map(|entry| line(entry, processes.number(entry)) + "\n").collect()
 }
 
@@ -35,7 +35,7 @@ fn line(entry: &Entry, process: Option<u64>) -> String {
         format!(":process {process}"),
         format!(":type {kind}"),
         format!(":f {}", name(f)),
-        format!(":value {}", told(entry)),
+        format!(":value {}", entry_value(entry)),
         format!(":time {}", entry.time),
         format!(":index {}", entry.index),
     ];
@@ -51,19 +51,19 @@ fn line(entry: &Entry, process: Option<u64>) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-fn told(entry: &Entry) -> String {
+fn entry_value(entry: &Entry) -> String {
     let is_register = FUNCTIONS.contains(&entry.f.as_str());
-    let is_question = entry.f == "read" && entry.kind != Kind::Ok;
+    let is_pending_read = entry.f == "read" && entry.kind != Kind::Ok;
     let value = match &entry.value {
-        Value::Null if is_register && !is_question => ":absent".to_owned(),
+        Value::Null if is_register && !is_pending_read => ":absent".to_owned(),
         Value::Array(pair) if entry.f == "cas" => {
             let content = |value: &Value| match value {
                 Value::Null => ":absent".to_owned(),
-                value => form(value),
+                value => format_value(value),
             };
             format!("[{}]", pair.iter().map(content).collect::<Vec<_>>().join(" "))
         }
-        value => form(value),
+        value => format_value(value),
     };
     match &entry.key {
         Some(key) => format!("[{} {value}]", string(key)),
@@ -72,17 +72,18 @@ fn told(entry: &Entry) -> String {
 }
 
 /// Formats a JSON value as EDN.
-fn form(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "nil".to_owned(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::String(text) => string(text),
         Value::Array(values) => {
-            format!("[{}]", values.iter().map(form).collect::<Vec<_>>().join(" "))
+            format!("[{}]", values.iter().map(format_value).collect::<Vec<_>>().join(" "))
         }
         Value::Object(fields) => {
-            let field =
-                |(field, value): (&String, &Value)| format!("{} {}", name(field), form(value));
+            let field = |(field, value): (&String, &Value)| {
+                format!("{} {}", name(field), format_value(value))
+            };
             format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(", "))
         }
     }
@@ -90,24 +91,24 @@ fn form(value: &Value) -> String {
 
 /// Formats `text` as a keyword if possible, and otherwise as a string.
 fn name(text: &str) -> String {
-    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
-    let begins = text.starts_with(|letter: char| letter.is_ascii_alphabetic());
+    let is_letter = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
+    let begins = text.starts_with(|character: char| character.is_ascii_alphabetic());
     if begins && text.chars().all(is_letter) { format!(":{text}") } else { string(text) }
 }
 
 fn string(text: &str) -> String {
     let mut out = "\"".to_owned();
-    for letter in text.chars() {
-        match letter {
+    for character in text.chars() {
+        match character {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push_str("\\t"),
-            letter if letter.is_control() => {
-                out.push_str(&format!("\\u{:04x}", u32::from(letter)));
+            character if character.is_control() => {
+                out.push_str(&format!("\\u{:04x}", u32::from(character)));
             }
-            letter => out.push(letter),
+            character => out.push(character),
         }
     }
     out.push('"');

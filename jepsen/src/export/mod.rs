@@ -15,12 +15,12 @@ use crate::history::{Entry, Kind, NEMESIS};
 /// The allocator of process numbers. It assigns a new number to each named process and after each
 /// indeterminate operation.
 #[derive(Debug)]
-struct Processes {
+struct ProcessNumbers {
     current: BTreeMap<String, u64>,
     next: u64,
 }
 
-impl Processes {
+impl ProcessNumbers {
     fn of(entries: &[Entry]) -> Self {
         let numbers = entries.iter().filter_map(|entry| entry.process.parse::<u64>().ok());
         Self { current: BTreeMap::new(), next: numbers.max().map_or(0, |most| most + 1) }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use anyhow::bail;
 
-use super::Processes;
+use super::ProcessNumbers;
 use crate::checker::call::{Call, by_key, calls};
 use crate::checker::linearizable::operations_of;
 use crate::checker::register::{Action, Content, FUNCTIONS};
@@ -30,32 +30,32 @@ pub fn logs(entries: &[Entry]) -> anyhow::Result<BTreeMap<String, String>> {
 }
 
 fn log(entries: &[Entry], calls: &[Call<'_>]) -> anyhow::Result<String> {
-    let (kept, operations) = operations_of(calls)?;
+    let (relevant_calls, operations) = operations_of(calls)?;
     let mut lines = Vec::new();
-    for (call, operation) in kept.iter().zip(&operations) {
-        let did = did(call, operation.action)?;
-        let asks = if call.f() == "read" { ":read\tnil" } else { did.as_str() };
-        lines.push((call.begin, format!(":invoke\t{asks}")));
+    for (call, operation) in relevant_calls.iter().zip(&operations) {
+        let action = format_action(call, operation.action)?;
+        let request = if call.f() == "read" { ":read\tnil" } else { action.as_str() };
+        lines.push((call.begin, format!(":invoke\t{request}")));
         let missed = matches!(operation.action, Action::Unlike(_));
-        let words = match (operation.is_certain(), missed) {
-            (true, true) => format!(":fail\t{did}"),
-            (true, false) => format!(":ok\t{did}"),
+        let text = match (operation.is_certain(), missed) {
+            (true, true) => format!(":fail\t{action}"),
+            (true, false) => format!(":ok\t{action}"),
             // No line is written, but the entry still retires the process number.
             (false, _) => String::new(),
         };
-        lines.extend(call.end.map(|end| (end, words)));
+        lines.extend(call.end.map(|end| (end, text)));
     }
     lines.sort_by_key(|(entry, _)| entry.index);
-    let mut processes = Processes::of(entries);
+    let mut processes = ProcessNumbers::of(entries);
     let first = processes.fresh();
     let mut out = String::new();
     for word in [":invoke", ":ok"] {
         out += &format!("INFO  jepsen.util - {first}\t{word}\t:write\t0\n");
     }
-    for (entry, words) in lines {
+    for (entry, text) in lines {
         let number = processes.number(entry).unwrap_or_default();
-        if !words.is_empty() {
-            out += &format!("INFO  jepsen.util - {number}\t{words}\n");
+        if !text.is_empty() {
+            out += &format!("INFO  jepsen.util - {number}\t{text}\n");
         }
     }
     Ok(out)
@@ -63,7 +63,7 @@ fn log(entries: &[Entry], calls: &[Call<'_>]) -> anyhow::Result<String> {
 
 /// Formats the action that a call performed, or would have performed if its precondition had been
 /// met.
-fn did(call: &Call<'_>, action: Action) -> anyhow::Result<String> {
+fn format_action(call: &Call<'_>, action: Action) -> anyhow::Result<String> {
     Ok(match action {
         Action::Read(seen) => format!(":read\t{}", number(seen)?),
         Action::Write(new) => format!(":write\t{}", number(new)?),

@@ -3,13 +3,13 @@
 use std::fmt::{self, Write as _};
 
 use crate::checker::call::Call;
-use crate::report::quantiles::{Quantiles, told};
+use crate::report::quantiles::{Quantiles, format_duration};
 
 /// At most one in this many requests may return status 503.
 const BUSY_ONE_IN: usize = 10_000;
 
 /// Maximum ratio of a stage's p99 latency to the steady-state p99 latency.
-const SLOWER_MAX: u64 = 3;
+const SLOWDOWN_MAX: u64 = 3;
 
 /// One stage of the benchmark.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,9 +64,9 @@ impl Table {
     }
 
     /// Returns the higher p99 latency of the two adjacent steady-state stages.
-    fn quiet(&self, place: usize) -> Option<u64> {
-        let before = self.0[..place].iter().rev().find(|row| row.stage.is_quiet);
-        let after = self.0[place..].iter().find(|row| row.stage.is_quiet);
+    fn quiet(&self, index: usize) -> Option<u64> {
+        let before = self.0[..index].iter().rev().find(|row| row.stage.is_quiet);
+        let after = self.0[index..].iter().find(|row| row.stage.is_quiet);
         before.into_iter().chain(after).filter_map(|row| row.p99).max()
     }
 
@@ -76,46 +76,47 @@ impl Table {
         let sum = |of: fn(&Row) -> usize| self.0.iter().map(of).sum::<usize>();
         let (requests, busy, failed) =
             (sum(|row| row.requests), sum(|row| row.busy), sum(|row| row.failed));
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         if requests == 0 {
-            broken.push("no requests were sent".to_owned());
+            violations.push("no requests were sent".to_owned());
         }
         if busy * BUSY_ONE_IN > requests {
-            broken.push(format!("{busy} of {requests} requests returned status 503"));
+            violations.push(format!("{busy} of {requests} requests returned status 503"));
         }
         if failed > 0 {
-            broken.push(format!("{failed} of {requests} requests failed with other errors"));
+            violations.push(format!("{failed} of {requests} requests failed with other errors"));
         }
-        for (place, row) in self.0.iter().enumerate() {
-            if let (Some(own), Some(quiet)) = (row.p99, self.quiet(place))
-                && own > quiet.saturating_mul(SLOWER_MAX)
+        for (index, row) in self.0.iter().enumerate() {
+            if let (Some(own), Some(quiet)) = (row.p99, self.quiet(index))
+                && own > quiet.saturating_mul(SLOWDOWN_MAX)
             {
-                let (name, own, quiet) = (&row.stage.name, told(own), told(quiet));
-                broken.push(format!(
+                let (name, own, quiet) =
+                    (&row.stage.name, format_duration(own), format_duration(quiet));
+                violations.push(format!(
                     "{name}: p99 latency was {own}, compared with {quiet} in the steady state"
                 ));
             }
         }
-        broken
+        violations
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let head = ["stage", "took", "requests", "503", "other", "p99"];
+        let header = ["stage", "took", "requests", "503", "other", "p99"];
         let mut text = String::new();
         let mut line = |[stage, took, requests, busy, failed, p99]: [&str; 6]| {
             writeln!(text, "{stage:<34} {took:>8} {requests:>9} {busy:>5} {failed:>6} {p99:>8}")
         };
-        line(head)?;
+        line(header)?;
         for row in &self.0 {
             line([
                 &row.stage.name,
-                &told(row.stage.until - row.stage.from),
+                &format_duration(row.stage.until - row.stage.from),
                 &row.requests.to_string(),
                 &row.busy.to_string(),
                 &row.failed.to_string(),
-                &row.p99.map_or_else(String::new, told),
+                &row.p99.map_or_else(String::new, format_duration),
             ])?;
         }
         f.write_str(&text)
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_kept_up_to_its_limit() {
+    fn limits_are_inclusive() {
         let quiet = row("quiet", 0, 0, 5);
         let table = |moving: Row| Table(vec![quiet.clone(), moving, row("quiet", 0, 0, 7)]);
 

@@ -13,7 +13,7 @@
 //!    node may be lost with that node.
 
 mod measure;
-mod stock;
+mod preload;
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -26,26 +26,26 @@ use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
 use quorate::topology::{DangerPolicy, StagedChange};
 use tokio::sync::oneshot;
 
-use crate::arena::settle;
 use crate::checker::call::calls;
 use crate::checker::suite;
 use crate::checker::{Finding, Verdict};
 use crate::client::Client;
 use crate::cluster::{Cluster, Machines};
-use crate::folder::Folder;
 use crate::history::{History, parse};
-use crate::operator::{Operator, name_of, who_is_member, who_stays};
-use crate::place::{Place, Tuning};
-use crate::run::demands_of;
-use crate::workload::{Ground, Workload};
+use crate::node_location::{NodeLocation, Tuning};
+use crate::operator::{Operator, all_members, node_name, remaining_members};
+use crate::run::workload_requirements;
+use crate::run_directory::RunDirectory;
+use crate::testbed::await_convergence;
+use crate::workload::{Workload, WorkloadContext};
 pub use measure::{Stage, Table};
-pub use stock::Stock;
+pub use preload::Preload;
 
 /// Total number of machines.
 const MACHINES: usize = 7;
 
 /// The workloads and the names of their buckets.
-const FIELDS: [(Workload, &str); 6] = [
+const WORKLOADS: [(Workload, &str); 6] = [
     (Workload::Register, "strict"),
     (Workload::CasRegister, "strong"),
     (Workload::Siblings, "quorum"),
@@ -55,23 +55,23 @@ const FIELDS: [(Workload, &str); 6] = [
 ];
 
 /// Client request timeout.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time allowed for a write acknowledged at `eventual` to reach its other replicas.
-const SPREAD: Duration = Duration::from_secs(3);
+const REPLICATION_DELAY: Duration = Duration::from_secs(3);
 
 /// Maximum time for the cluster to detect a killed node.
-const NOTICED: Duration = Duration::from_secs(30);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The configuration of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct GrowthConfig {
     /// Path of the server binary.
     pub binary: PathBuf,
     /// Duration of the steady state between two membership changes.
     pub quiet: Duration,
     /// The data to preload.
-    pub stock: Stock,
+    pub stock: Preload,
     /// Number of clients per workload.
     pub clients: usize,
     /// Timeout for one membership change.
@@ -82,7 +82,7 @@ pub struct Order {
 
 /// The result of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Grown {
+pub struct GrowthResult {
     /// Errors and latency for each stage.
     pub table: Table,
     /// The verdicts of the checkers, with the name of each bucket.
@@ -94,22 +94,22 @@ pub struct Grown {
 }
 
 /// One running workload and its clients.
-struct Field {
+struct RunningWorkload {
     workload: Workload,
     bucket: &'static str,
-    ground: Arc<Ground>,
+    context: Arc<WorkloadContext>,
     history: PathBuf,
     clients: Vec<oneshot::Receiver<()>>,
 }
 
 struct Run<'a> {
-    order: &'a Order,
+    config: &'a GrowthConfig,
     clock: Arc<OsClock>,
     cluster: Cluster,
     probe: Client,
     client: Client,
     operator: Arc<Operator>,
-    fields: Vec<Field>,
+    workloads: Vec<RunningWorkload>,
     stages: Vec<Stage>,
     violations: Vec<String>,
 }
@@ -118,32 +118,32 @@ struct Run<'a> {
 ///
 /// # Errors
 /// Returns an error if the cluster cannot be started or a membership change fails.
-pub async fn grow(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Grown> {
-    let folder = Folder::make()?;
-    let places = Place::on_loopback(folder.path(), MACHINES)?;
-    let machines = Machines { places: places.clone(), founders: 1, tuning: Tuning::Usual };
-    let own = Arc::clone(&folder);
-    let mut cluster = Cluster::start_at(&order.binary, own, machines, Arc::clone(&clock))?;
-    let probe = Client::nobody(Arc::clone(&clock), PATIENCE)?;
-    let credentials = cluster.form(&probe).await.inspect_err(|_| folder.keep())?;
-    let client = Client::new(credentials, Arc::clone(&clock), PATIENCE)?;
-    let operator = Operator::new(places, Arc::clone(&clock))?;
-    let (fields, stages, violations) = <_>::default();
+pub async fn grow(config: &GrowthConfig, clock: Arc<OsClock>) -> anyhow::Result<GrowthResult> {
+    let directory = RunDirectory::make()?;
+    let locations = NodeLocation::on_loopback(directory.path(), MACHINES)?;
+    let machines = Machines { places: locations.clone(), founders: 1, tuning: Tuning::Usual };
+    let own = Arc::clone(&directory);
+    let mut cluster = Cluster::start_at(&config.binary, own, machines, Arc::clone(&clock))?;
+    let probe = Client::nobody(Arc::clone(&clock), REQUEST_TIMEOUT)?;
+    let credentials = cluster.form(&probe).await.inspect_err(|_| directory.keep())?;
+    let client = Client::new(credentials, Arc::clone(&clock), REQUEST_TIMEOUT)?;
+    let operator = Operator::new(locations, Arc::clone(&clock))?;
+    let (workloads, stages, violations) = <_>::default();
     let mut run =
-        Run { order, clock, cluster, probe, client, operator, fields, stages, violations };
-    let grown = match run.play(folder.path()).await {
-        Ok(()) => run.judge(),
+        Run { config, clock, cluster, probe, client, operator, workloads, stages, violations };
+    let result = match run.execute(directory.path()).await {
+        Ok(()) => run.check(),
         Err(error) => Err(error),
     };
-    let mut grown = grown.inspect_err(|_| folder.keep())?;
-    if !grown.held() {
-        folder.keep();
-        grown.folder = Some(folder.path().to_owned());
+    let mut result = result.inspect_err(|_| directory.keep())?;
+    if !result.held() {
+        directory.keep();
+        result.folder = Some(directory.path().to_owned());
     }
-    Ok(grown)
+    Ok(result)
 }
 
-impl Grown {
+impl GrowthResult {
     /// Returns whether all checks passed.
     #[must_use]
     pub fn held(&self) -> bool {
@@ -154,50 +154,51 @@ impl Grown {
 }
 
 impl Run<'_> {
-    async fn play(&mut self, folder: &Path) -> anyhow::Result<()> {
+    async fn execute(&mut self, directory: &Path) -> anyhow::Result<()> {
         self.store().await?;
-        self.begin(folder).await?;
-        self.leave_alone("one node").await;
-        let add = |number| StagedChange::Add { node: name_of(number) };
-        let remove = |number| StagedChange::Remove { node: name_of(number) };
+        self.begin(directory).await?;
+        self.run_steady_state("one node").await;
+        let add = |number| StagedChange::Add { node: node_name(number) };
+        let remove = |number| StagedChange::Remove { node: node_name(number) };
         self.change("grow from one node to three", vec![add(2), add(3)]).await?;
-        self.leave_alone("three nodes").await;
+        self.run_steady_state("three nodes").await;
         self.change("grow from three nodes to six", vec![add(4), add(5), add(6)]).await?;
-        self.leave_alone("six nodes").await;
+        self.run_steady_state("six nodes").await;
         self.kill(4).await?;
-        let replace = StagedChange::Replace { node: name_of(4), by: name_of(7) };
+        let replace = StagedChange::Replace { node: node_name(4), by: node_name(7) };
         self.change("replace the killed node", vec![replace]).await?;
         self.change("remove three nodes", vec![remove(1), remove(2), remove(5)]).await?;
-        self.leave_alone("three remaining nodes").await;
+        self.run_steady_state("three remaining nodes").await;
         self.end().await
     }
 
     /// Preloads the data that the membership changes will move.
     async fn store(&mut self) -> anyhow::Result<()> {
-        Workload::Register.make_bucket(&self.cluster, &self.client, stock::BUCKET).await?;
+        Workload::Register.make_bucket(&self.cluster, &self.client, preload::BUCKET).await?;
         let began = self.clock.monotonic();
-        self.order.stock.fill(&self.client, &self.endpoints()).await?;
+        self.config.stock.fill(&self.client, &self.endpoints()).await?;
         let took = self.clock.monotonic().since(began).as_secs();
-        println!("preloaded {:?} in {took} s", self.order.stock);
+        println!("preloaded {:?} in {took} s", self.config.stock);
         Ok(())
     }
 
     /// Starts the clients of all workloads.
-    async fn begin(&mut self, folder: &Path) -> anyhow::Result<()> {
-        for (workload, bucket) in FIELDS {
+    async fn begin(&mut self, directory: &Path) -> anyhow::Result<()> {
+        for (workload, bucket) in WORKLOADS {
             workload.make_bucket(&self.cluster, &self.client, bucket).await?;
-            let path = folder.join(format!("{bucket}.jsonl"));
+            let path = directory.join(format!("{bucket}.jsonl"));
             let out = BufWriter::new(File::create(&path).context("cannot create a history file")?);
             let history = History::new(Arc::clone(&self.clock), Box::new(out));
             let (client, clock) = (self.client.clone(), Arc::clone(&self.clock));
-            let ground = Ground::in_bucket(bucket, client, clock, self.cluster.places(), history);
-            ground.ask(self.cluster.members().to_vec());
-            workload.prepare(&ground, self.order.seed).await;
-            let clients = (0..self.order.clients).map(|_| {
+            let context =
+                WorkloadContext::in_bucket(bucket, client, clock, self.cluster.places(), history);
+            context.ask(self.cluster.members().to_vec());
+            workload.prepare(&context, self.config.seed).await;
+            let clients = (0..self.config.clients).map(|_| {
                 let (sender, ended) = oneshot::channel();
-                let hand = ground.hand(self.order.seed);
+                let worker = context.hand(self.config.seed);
                 let work = async move {
-                    workload.work(hand).await;
+                    workload.work(worker).await;
                     // The receiver is gone if the run was aborted.
                     let _ = sender.send(());
                 };
@@ -205,59 +206,65 @@ impl Run<'_> {
                 ended
             });
             let clients = clients.collect();
-            self.fields.push(Field { workload, bucket, ground, history: path, clients });
+            self.workloads.push(RunningWorkload {
+                workload,
+                bucket,
+                context,
+                history: path,
+                clients,
+            });
         }
         Ok(())
     }
 
     fn endpoints(&self) -> Vec<std::net::SocketAddr> {
-        self.cluster.members_places().iter().map(|place| place.s3).collect()
+        self.cluster.members_places().iter().map(|location| location.s3).collect()
     }
 
     fn now(&self) -> u64 {
         u64::try_from(self.clock.monotonic().0.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    fn note_stage(&mut self, stage: Stage) {
+    fn record_stage(&mut self, stage: Stage) {
         println!("{}: {:.1} s", stage.name, (stage.until - stage.from) as f64 / 1e9);
         self.stages.push(stage);
     }
 
     /// Directs subsequent requests to `members`.
-    fn ask(&mut self, members: Vec<usize>) {
-        for field in &self.fields {
-            field.ground.ask(members.clone());
+    fn set_targets(&mut self, members: Vec<usize>) {
+        for running in &self.workloads {
+            running.context.ask(members.clone());
         }
         self.cluster.note_members(members);
     }
 
-    async fn leave_alone(&mut self, name: &str) {
+    async fn run_steady_state(&mut self, name: &str) {
         let from = self.now();
-        self.clock.sleep(self.order.quiet).await;
+        self.clock.sleep(self.config.quiet).await;
         let until = self.now();
-        self.note_stage(Stage { name: name.to_owned(), is_quiet: true, from, until });
+        self.record_stage(Stage { name: name.to_owned(), is_quiet: true, from, until });
     }
 
     /// Kills a member and waits until the other members detect the failure.
     async fn kill(&mut self, number: usize) -> anyhow::Result<()> {
-        let eventual = self.fields.iter().filter(|field| field.workload.copies() < 2);
-        eventual.for_each(|field| field.ground.ask(Vec::new()));
+        let eventual = self.workloads.iter().filter(|running| running.workload.copies() < 2);
+        eventual.for_each(|running| running.context.ask(Vec::new()));
         let rest = self.cluster.members().iter().copied().filter(|node| *node != number).collect();
-        self.clock.sleep(SPREAD).await;
+        self.clock.sleep(REPLICATION_DELAY).await;
         let from = self.now();
-        self.ask(rest);
+        self.set_targets(rest);
         // Let the node finish its in-flight requests.
-        self.clock.sleep(SPREAD).await;
+        self.clock.sleep(REPLICATION_DELAY).await;
         self.cluster.kill(number)?;
         let began = self.clock.monotonic();
-        let through = self.cluster.members().first().copied().unwrap_or(1);
-        let name = name_of(number);
+        let gateway = self.cluster.members().first().copied().unwrap_or(1);
+        let name = node_name(number);
         loop {
-            let wishes = vec![StagedChange::Remove { node: name.clone() }];
-            let plan = self.operator.stage(through, wishes).await.map_err(anyhow::Error::msg)?;
+            let changes = vec![StagedChange::Remove { node: name.clone() }];
+            let plan = self.operator.stage(gateway, changes).await.map_err(anyhow::Error::msg)?;
             if plan.warnings.iter().any(|line| line.starts_with(&format!("{name} is down"))) {
                 let until = self.now();
-                self.note_stage(Stage {
+                self.record_stage(Stage {
                     name: "kill one node".to_owned(),
                     is_quiet: false,
                     from,
@@ -265,80 +272,81 @@ impl Run<'_> {
                 });
                 return Ok(());
             }
-            if self.clock.monotonic().since(began) > NOTICED {
-                bail!("{name} is still reported as up {NOTICED:?} after it was killed");
+            if self.clock.monotonic().since(began) > DETECTION_TIMEOUT {
+                bail!("{name} is still reported as up {DETECTION_TIMEOUT:?} after it was killed");
             }
             self.clock.sleep(Duration::from_millis(250)).await;
         }
     }
 
     /// Applies a membership change and waits until the rebalance completes.
-    async fn change(&mut self, name: &str, wishes: Vec<StagedChange>) -> anyhow::Result<()> {
+    async fn change(&mut self, name: &str, changes: Vec<StagedChange>) -> anyhow::Result<()> {
         let from = self.now();
-        let through = self.cluster.members().first().copied().unwrap_or(1);
+        let gateway = self.cluster.members().first().copied().unwrap_or(1);
         let (operator, before) = (Arc::clone(&self.operator), self.cluster.members().to_vec());
-        let plan = operator.stage(through, wishes).await.map_err(anyhow::Error::msg)?;
+        let plan = operator.stage(gateway, changes).await.map_err(anyhow::Error::msg)?;
         println!("{name}: replicas to move: {} (minimum: {})", plan.moved, plan.minimum);
         // Force the commit. Overwritten data uses space until garbage collection, which exceeds the
         // configured capacity of these nodes.
-        let committed = operator.commit(through, DangerPolicy::Accepted).await;
+        let committed = operator.commit(gateway, DangerPolicy::Accepted).await;
         let layout = committed.map_err(anyhow::Error::msg)?;
-        let stays = who_stays(&layout);
-        self.ask(before.iter().copied().filter(|node| stays.contains(node)).collect());
-        for node in stays.iter().filter(|node| !before.contains(node)) {
+        let remaining = remaining_members(&layout);
+        self.set_targets(before.iter().copied().filter(|node| remaining.contains(node)).collect());
+        for node in remaining.iter().filter(|node| !before.contains(node)) {
             self.cluster.wait_ready(&self.probe, *node).await?;
         }
-        self.ask(stays.clone());
-        let layout = operator.await_end(self.order.patience).await?;
+        self.set_targets(remaining.clone());
+        let layout = operator.await_end(self.config.patience).await?;
         let until = self.now();
-        self.note_stage(Stage { name: name.to_owned(), is_quiet: false, from, until });
-        let members = who_is_member(&layout);
-        if members != stays {
+        self.record_stage(Stage { name: name.to_owned(), is_quiet: false, from, until });
+        let members = all_members(&layout);
+        if members != remaining {
             self.violations
-                .push(format!("{name}: the members are {members:?}, expected {stays:?}"));
+                .push(format!("{name}: the members are {members:?}, expected {remaining:?}"));
         }
-        for gone in before.iter().filter(|node| !members.contains(node)) {
-            self.cluster.kill(*gone)?;
+        for removed in before.iter().filter(|node| !members.contains(node)) {
+            self.cluster.kill(*removed)?;
         }
-        self.ask(members);
+        self.set_targets(members);
         Ok(())
     }
 
     /// Stops all clients and performs the final reads.
     async fn end(&mut self) -> anyhow::Result<()> {
-        for field in &mut self.fields {
-            field.ground.stop();
-            for client in field.clients.drain(..) {
+        for running in &mut self.workloads {
+            running.context.stop();
+            for client in running.clients.drain(..) {
                 client.await.context("a test client panicked")?;
             }
         }
-        let settled = settle(&self.cluster, &self.probe, &self.clock, self.order.patience).await;
+        let settled =
+            await_convergence(&self.cluster, &self.probe, &self.clock, self.config.patience).await;
         self.violations.extend(settled.err().map(|error| format!("{error:#}")));
-        self.violations.extend(self.order.stock.read(&self.client, &self.endpoints()).await);
-        for field in &self.fields {
-            field.ground.history().begin_final_reads(&field.ground.nodes());
-            field.workload.read_finally(&field.ground, self.order.seed).await;
-            field.ground.history().finish()?;
-            self.violations.extend(field.ground.violations());
+        self.violations.extend(self.config.stock.read(&self.client, &self.endpoints()).await);
+        for running in &self.workloads {
+            running.context.history().begin_final_reads(&running.context.nodes());
+            running.workload.read_finally(&running.context, self.config.seed).await;
+            running.context.history().finish()?;
+            self.violations.extend(running.context.violations());
         }
         self.violations.extend(self.cluster.fallen());
         Ok(())
     }
 
-    fn judge(&mut self) -> anyhow::Result<Grown> {
+    fn check(&mut self) -> anyhow::Result<GrowthResult> {
         let (mut verdicts, mut all) = (Vec::new(), Vec::new());
-        for field in &self.fields {
-            let entries = parse(&std::fs::read_to_string(&field.history)?)?;
-            let demands = demands_of(field.workload);
-            let found = suite::check(&entries, &demands)?;
+        for running in &self.workloads {
+            let entries = parse(&std::fs::read_to_string(&running.history)?)?;
+            let requirements = workload_requirements(running.workload);
+            let found = suite::check(&entries, &requirements)?;
             // Availability is measured across all workloads, so drop the per-bucket verdict.
             let found = found.into_iter().filter(|verdict| verdict.checker != "progress");
-            verdicts.extend(found.map(|verdict| (field.bucket, verdict)));
+            verdicts.extend(found.map(|verdict| (running.bucket, verdict)));
             all.push(entries);
         }
         let calls = all.iter().map(|entries| calls(entries)).collect::<Result<Vec<_>, _>>()?;
         let table = Table::of(&self.stages, &calls.concat());
         let violations = std::mem::take(&mut self.violations);
-        Ok(Grown { table, verdicts, violations, folder: None })
+        Ok(GrowthResult { table, verdicts, violations, folder: None })
     }
 }

@@ -29,15 +29,15 @@ impl Effect {
         Self {
             name: fault.name(),
             fault: fault.to_string(),
-            what: counted(fault),
+            what: quantity_name(fault),
             count: 0,
             about: Map::new(),
         }
     }
 
     /// Records an additional measurement.
-    pub fn note(&mut self, what: &str, value: impl Into<Value>) {
-        self.about.insert(what.to_owned(), value.into());
+    pub fn note(&mut self, quantity: &str, value: impl Into<Value>) {
+        self.about.insert(quantity.to_owned(), value.into());
     }
 
     /// Returns whether the fault had an effect.
@@ -57,7 +57,7 @@ impl Effect {
 
 /// Returns the name of the quantity that confirms a fault. The name is stored as a JSON key in
 /// histories.
-const fn counted(fault: &Fault) -> &'static str {
+const fn quantity_name(fault: &Fault) -> &'static str {
     match fault {
         Fault::Cut { .. } | Fault::Flap { .. } => "packets dropped",
         Fault::Links { .. } => "packets lost, doubled, held or damaged",
@@ -77,7 +77,7 @@ const fn counted(fault: &Fault) -> &'static str {
 /// Summarizes the faults of a run, with one line per fault kind and one line per fault that had no
 /// effect.
 #[must_use]
-pub fn tell(effects: &[Effect]) -> Vec<String> {
+pub fn summarize(effects: &[Effect]) -> Vec<String> {
     let mut kinds: BTreeMap<&str, (&str, usize, usize, u64)> = BTreeMap::new();
     for effect in effects {
         let kind = kinds.entry(&effect.name).or_insert((effect.what, 0, 0, 0));
@@ -85,26 +85,29 @@ pub fn tell(effects: &[Effect]) -> Vec<String> {
         kind.2 += 1;
         kind.3 += effect.count;
     }
-    let kinds = kinds.into_iter().map(|(name, (what, took, all, count))| match took {
-        0 => format!("fault {name}: NONE of {all} took effect, so this run did not test it"),
-        _ => format!("fault {name}: {took} of {all} took effect ({what}: {count})"),
-    });
-    let idle = effects.iter().filter(|effect| !effect.took());
-    kinds.chain(idle.map(|effect| format!("fault with NO EFFECT: {}", effect.fault))).collect()
+    let kinds =
+        kinds.into_iter().map(|(name, (quantity, took_effect, all, count))| match took_effect {
+            0 => format!("fault {name}: NONE of {all} took effect, so this run did not test it"),
+            _ => format!("fault {name}: {took_effect} of {all} took effect ({quantity}: {count})"),
+        });
+    let ineffective = effects.iter().filter(|effect| !effect.took());
+    kinds
+        .chain(ineffective.map(|effect| format!("fault with NO EFFECT: {}", effect.fault)))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Effect, Fault, tell};
+    use super::{Effect, Fault, summarize};
 
     #[test]
-    fn a_fault_that_did_nothing_is_named() {
+    fn fault_without_effect_is_reported() {
         let mut one = Effect::of(&Fault::Wipe { node: 2 });
         one.count = 40;
         one.note("files", 3);
         let other = Effect::of(&Fault::Wipe { node: 3 });
 
-        let lines = tell(&[one.clone(), other.clone()]);
+        let lines = summarize(&[one.clone(), other.clone()]);
 
         assert_eq!(
             lines,
@@ -117,10 +120,10 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_of_fault_that_never_did_anything_is_said_to_be_untested() {
+    fn fault_kind_without_any_effect_is_reported_as_untested() {
         let clock = Effect::of(&Fault::Clock { node: 2, offset_ms: 900, rate_percent: 100 });
 
-        let lines = tell(&[clock.clone(), clock]);
+        let lines = summarize(&[clock.clone(), clock]);
 
         assert_eq!(lines[0], "fault clock: NONE of 2 took effect, so this run did not test it");
     }

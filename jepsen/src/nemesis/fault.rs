@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use serde_json::{Value, json};
 
-use crate::arena::Quality;
+use crate::testbed::LinkQuality;
 
 /// A kind of fault, from which a schedule generates concrete faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,7 +155,7 @@ pub enum Fault {
         /// The links as (source, destination) pairs.
         links: Vec<(usize, usize)>,
         /// The fault rates and delays of the links.
-        quality: Quality,
+        quality: LinkQuality,
     },
     /// Nodes are killed, and are restarted when the fault ends.
     Kill {
@@ -310,7 +310,7 @@ mod tests {
     use super::Kind;
 
     #[test]
-    fn a_kind_is_read_as_it_is_written() {
+    fn kind_names_round_trip() {
         for kind in Kind::all() {
             assert_eq!(kind.to_string().parse::<Kind>().unwrap(), kind);
         }

@@ -88,7 +88,7 @@ mod tests {
     use super::{Kind, LETTERS, Mix};
 
     #[test]
-    fn the_letters_together_are_all_kinds() {
+    fn letters_cover_all_fault_kinds() {
         let letters: String = LETTERS.iter().map(|(letter, _)| *letter).collect();
 
         assert_eq!(letters.parse::<Mix>().unwrap().kinds(), Kind::all());

@@ -10,16 +10,16 @@
 //!    other nodes.
 //! 4. When faults overlap on a node or link, the end of the last fault heals it.
 
-mod act;
-mod damage;
+mod corruption;
 mod effect;
+mod executor;
 mod fault;
 mod members;
 mod mix;
 mod schedule;
 
-pub use act::{Done, Nemesis};
-pub use effect::{Effect, tell};
+pub use effect::{Effect, summarize};
+pub use executor::{Nemesis, NemesisResult};
 pub use fault::{Fault, Kind};
 pub use mix::Mix;
 pub use schedule::{Event, Schedule};

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::fault::{Fault, Kind};
-use crate::arena::Quality;
 use crate::content::mix;
+use crate::testbed::LinkQuality;
 
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,11 +26,11 @@ pub struct Schedule {
 }
 
 /// Delay before the first fault.
-const QUIET: Duration = Duration::from_secs(2);
+const INITIAL_DELAY: Duration = Duration::from_secs(2);
 
 /// Minimum number of initial members. Destructive faults target one of them, because only members
 /// store data.
-const FOUNDERS_MIN: usize = 3;
+const INITIAL_MEMBERS_MIN: usize = 3;
 
 /// Durations of the faults and of the pauses in a lane, as (minimum, random range) in milliseconds.
 const FAULT_MS: (u64, u64) = (4_000, 6_000);
@@ -41,18 +41,18 @@ const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 const CHANGE_MS: (u64, u64) = (9_000, 5_000);
 
 impl Schedule {
-    /// Generates faults of these kinds for the duration `span`. Faults run in up to three
+    /// Generates faults of these kinds for the duration `duration`. Faults run in up to three
     /// overlapping lanes: network faults, node faults and membership changes.
     #[must_use]
-    pub fn draw(kinds: &[Kind], nodes: usize, span: Duration, seed: u64) -> Self {
-        let victim = 1 + place(mix(seed ^ 0x51_c7), nodes.min(FOUNDERS_MIN));
+    pub fn draw(kinds: &[Kind], nodes: usize, duration: Duration, seed: u64) -> Self {
+        let victim = 1 + random_index(mix(seed ^ 0x51_c7), nodes.min(INITIAL_MEMBERS_MIN));
         let mut events = Vec::new();
         for lane in 1..=3 {
             let kinds: Vec<Kind> =
                 kinds.iter().copied().filter(|kind| lane_of(*kind) == lane).collect();
-            let draws = mix(seed ^ mix(lane));
-            let mut lane = Lane { nodes, victim, draws };
-            events.extend(lane.draw(&kinds, span));
+            let rng_state = mix(seed ^ mix(lane));
+            let mut lane = Lane { nodes, victim, rng_state };
+            events.extend(lane.generate(&kinds, duration));
         }
         events.sort_by_key(|event| event.at);
         Self { events }
@@ -75,44 +75,44 @@ const fn lane_of(kind: Kind) -> u64 {
     }
 }
 
-fn place(draw: u64, count: usize) -> usize {
-    usize::try_from(draw % count.max(1) as u64).unwrap_or_default()
+fn random_index(random: u64, count: usize) -> usize {
+    usize::try_from(random % count.max(1) as u64).unwrap_or_default()
 }
 
 struct Lane {
     nodes: usize,
     /// The only node whose data is ever destroyed.
     victim: usize,
-    draws: u64,
+    rng_state: u64,
 }
 
 impl Lane {
-    fn draw(&mut self, kinds: &[Kind], span: Duration) -> Vec<Event> {
+    fn generate(&mut self, kinds: &[Kind], span: Duration) -> Vec<Event> {
         let mut events = Vec::new();
         if kinds.is_empty() {
             return events;
         }
-        let mut at = QUIET;
+        let mut at = INITIAL_DELAY;
         // Every kind is used once, in random order, before any kind repeats.
         let mut turns = Vec::new();
         loop {
             if turns.is_empty() {
                 turns = kinds.to_vec();
             }
-            let kind = turns.swap_remove(place(self.next(), turns.len()));
-            let lasts = self.millis(if kind.changes_members() { CHANGE_MS } else { FAULT_MS });
-            if at + lasts > span && !events.is_empty() {
+            let kind = turns.swap_remove(random_index(self.next(), turns.len()));
+            let duration = self.millis(if kind.changes_members() { CHANGE_MS } else { FAULT_MS });
+            if at + duration > span && !events.is_empty() {
                 return events;
             }
             let fault = self.fault(kind);
-            events.push(Event { at, lasts, fault });
-            at += lasts + self.millis(PAUSE_MS);
+            events.push(Event { at, lasts: duration, fault });
+            at += duration + self.millis(PAUSE_MS);
         }
     }
 
     const fn next(&mut self) -> u64 {
-        self.draws = mix(self.draws);
-        self.draws
+        self.rng_state = mix(self.rng_state);
+        self.rng_state
     }
 
     fn millis(&mut self, (least, more): (u64, u64)) -> Duration {
@@ -120,7 +120,7 @@ impl Lane {
     }
 
     fn node(&mut self) -> usize {
-        1 + place(self.next(), self.nodes)
+        1 + random_index(self.next(), self.nodes)
     }
 
     /// Returns all nodes in random order.
@@ -128,17 +128,17 @@ impl Lane {
         let mut rest: Vec<usize> = (1..=self.nodes).collect();
         let mut order = Vec::new();
         while !rest.is_empty() {
-            order.push(rest.swap_remove(place(self.next(), rest.len())));
+            order.push(rest.swap_remove(random_index(self.next(), rest.len())));
         }
         order
     }
 
-    fn some(&mut self, least: usize, most: usize) -> Vec<usize> {
-        let count = least + place(self.next(), most.saturating_sub(least) + 1);
-        let mut some = self.shuffled();
-        some.truncate(count);
-        some.sort_unstable();
-        some
+    fn random_nodes(&mut self, least: usize, most: usize) -> Vec<usize> {
+        let count = least + random_index(self.next(), most.saturating_sub(least) + 1);
+        let mut random_nodes = self.shuffled();
+        random_nodes.truncate(count);
+        random_nodes.sort_unstable();
+        random_nodes
     }
 
     fn fault(&mut self, kind: Kind) -> Fault {
@@ -154,18 +154,20 @@ impl Lane {
                 Fault::Flap { node: self.node(), period }
             }
             Kind::Loss | Kind::Delay => {
-                let links = self.bad_links();
+                let links = self.degraded_links();
                 let quality = self.quality(kind);
                 Fault::Links { kind, links, quality }
             }
             Kind::TcpBlackhole => {
-                let quality = Quality { drops_tcp: true, ..Quality::default() };
-                Fault::Links { kind, links: self.bad_links(), quality }
+                let quality = LinkQuality { drops_tcp: true, ..LinkQuality::default() };
+                Fault::Links { kind, links: self.degraded_links(), quality }
             }
             Kind::Kill => Fault::Kill { nodes: vec![self.node()] },
-            Kind::KillSeveral => Fault::Kill { nodes: self.some(2.min(self.nodes), minority + 1) },
+            Kind::KillSeveral => {
+                Fault::Kill { nodes: self.random_nodes(2.min(self.nodes), minority + 1) }
+            }
             Kind::KillAll => Fault::Kill { nodes: all },
-            Kind::Pause => Fault::Pause { nodes: self.some(1, 2) },
+            Kind::Pause => Fault::Pause { nodes: self.random_nodes(1, 2) },
             Kind::Power => Fault::Power { nodes: vec![self.node()] },
             Kind::PowerAll => Fault::Power { nodes: all },
             Kind::Clock => self.clock(),
@@ -195,21 +197,22 @@ impl Lane {
             _ => 0,
         };
         let size = i64::try_from(size).unwrap_or_default();
-        let rate_percent = if size == 0 { [90, 105, 150][place(self.next(), 3)] } else { 100 };
+        let rate_percent =
+            if size == 0 { [90, 105, 150][random_index(self.next(), 3)] } else { 100 };
         Fault::Clock { node, offset_ms: sign * size, rate_percent }
     }
 
     /// Selects either all links or the links of one node.
-    fn bad_links(&mut self) -> Vec<(usize, usize)> {
+    fn degraded_links(&mut self) -> Vec<(usize, usize)> {
         let node = self.node();
         let everywhere = self.next().is_multiple_of(2);
         let all = pairs(self.nodes);
         all.into_iter().filter(|(from, to)| everywhere || *from == node || *to == node).collect()
     }
 
-    fn quality(&mut self, kind: Kind) -> Quality {
+    fn quality(&mut self, kind: Kind) -> LinkQuality {
         if kind == Kind::Loss {
-            return Quality {
+            return LinkQuality {
                 loss: 10 + self.next() % 190,
                 drops_tcp: false,
                 duplicates: self.next() % 100,
@@ -219,10 +222,10 @@ impl Lane {
                 jitter: Duration::from_millis(self.next() % 3),
             };
         }
-        Quality {
+        LinkQuality {
             delay: Duration::from_millis(5 + self.next() % 195),
             jitter: Duration::from_millis(self.next() % 100),
-            ..Quality::default()
+            ..LinkQuality::default()
         }
     }
 }
@@ -237,7 +240,7 @@ fn pairs(nodes: usize) -> Vec<(usize, usize)> {
 fn cut(kind: Kind, order: &[usize]) -> Vec<(usize, usize)> {
     let nodes = order.len();
     let half = nodes / 2;
-    let side = |place: usize| usize::from(place >= half);
+    let side = |position: usize| usize::from(position >= half);
     // In a ring, each node reaches enough neighbors on each side to form a majority.
     let reach = (nodes / 2).div_ceil(2);
     let is_cut = |from: usize, to: usize| match kind {
@@ -278,12 +281,12 @@ mod tests {
 
     const SPAN: Duration = Duration::from_secs(120);
 
-    fn hears(links: &[(usize, usize)], node: usize, nodes: usize) -> BTreeSet<usize> {
+    fn reachable(links: &[(usize, usize)], node: usize, nodes: usize) -> BTreeSet<usize> {
         (1..=nodes).filter(|from| !links.contains(&(*from, node))).collect()
     }
 
     #[test]
-    fn a_schedule_follows_from_its_seed() {
+    fn schedule_is_determined_by_its_seed() {
         let kinds = Kind::all();
 
         assert_eq!(Schedule::draw(&kinds, 5, SPAN, 7), Schedule::draw(&kinds, 5, SPAN, 7));
@@ -291,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_has_its_turn_and_ends_in_time() {
+    fn every_kind_is_scheduled_and_ends_in_time() {
         for kind in Kind::all() {
             let schedule = Schedule::draw(&[kind], 5, SPAN, 3);
 
@@ -322,34 +325,37 @@ mod tests {
     }
 
     #[test]
-    fn halves_hear_themselves_only() {
+    fn halves_are_isolated_from_each_other() {
         let links = cut(Kind::Halves, &[1, 2, 3, 4, 5]);
 
-        assert_eq!(hears(&links, 1, 5), [1, 2].into());
-        assert_eq!(hears(&links, 4, 5), [3, 4, 5].into());
+        assert_eq!(reachable(&links, 1, 5), [1, 2].into());
+        assert_eq!(reachable(&links, 4, 5), [3, 4, 5].into());
     }
 
     #[test]
-    fn in_a_ring_every_node_hears_a_majority_and_no_two_the_same() {
+    fn ring_gives_each_node_a_different_majority() {
         for nodes in [4, 5, 6, 7] {
             let order: Vec<usize> = (1..=nodes).collect();
             let links = cut(Kind::Ring, &order);
 
-            let heard: BTreeSet<BTreeSet<usize>> =
-                order.iter().map(|node| hears(&links, *node, nodes)).collect();
+            let reachable_sets: BTreeSet<BTreeSet<usize>> =
+                order.iter().map(|node| reachable(&links, *node, nodes)).collect();
 
-            assert!(heard.iter().all(|heard| heard.len() > nodes / 2), "{nodes}: {heard:?}");
-            assert!(nodes == 4 || heard.len() == nodes, "{nodes}: {heard:?}");
+            assert!(
+                reachable_sets.iter().all(|reachable_sets| reachable_sets.len() > nodes / 2),
+                "{nodes}: {reachable_sets:?}"
+            );
+            assert!(nodes == 4 || reachable_sets.len() == nodes, "{nodes}: {reachable_sets:?}");
         }
     }
 
     #[test]
-    fn a_bridge_hears_all_and_is_heard_by_all() {
+    fn bridge_node_reaches_both_halves() {
         let links = cut(Kind::Bridge, &[1, 2, 3, 4, 5]);
 
-        assert_eq!(hears(&links, 5, 5).len(), 5);
-        assert_eq!(hears(&links, 1, 5), [1, 2, 5].into());
-        assert_eq!(hears(&links, 3, 5), [3, 4, 5].into());
+        assert_eq!(reachable(&links, 5, 5).len(), 5);
+        assert_eq!(reachable(&links, 1, 5), [1, 2, 5].into());
+        assert_eq!(reachable(&links, 3, 5), [3, 4, 5].into());
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! SVG charts of availability and latency over time, with the faults shaded in the background.
 
+use super::fault_summary::FaultSummary;
 use super::markup::Escaped;
-use super::quantiles::{Quantiles, told};
+use super::quantiles::{Quantiles, format_duration};
 use super::series::{Counts, name, ratio};
-use super::strike::Strike;
 use super::{Report, seconds};
 
 /// The width of a chart in SVG units. All other lengths use the same units.
@@ -25,10 +25,10 @@ const ROW_GAP: f64 = 8.0;
 const PLOT: f64 = 220.0;
 
 /// The height reserved for the labels of the time axis.
-const FOOT: f64 = 30.0;
+const AXIS_HEIGHT: f64 = 30.0;
 
 /// The minimum width of a fault bar.
-const NARROWEST: f64 = 2.0;
+const FAULT_WIDTH_MIN: f64 = 2.0;
 
 /// The mapping from times to chart coordinates.
 struct Frame<'a> {
@@ -54,44 +54,44 @@ impl<'a> Frame<'a> {
         4.0 + LANE * f64::from(u32::try_from(rows).unwrap_or_default())
     }
 
-    fn window(&self, strike: &Strike) -> (f64, f64) {
-        let from = self.x(self.report.seconds(strike.begins));
-        let until = strike.ends.map_or(self.span, |ends| self.report.seconds(ends));
-        let from = from.min(RIGHT - NARROWEST);
-        (from, (self.x(until) - from).max(NARROWEST))
+    fn window(&self, fault: &FaultSummary) -> (f64, f64) {
+        let from = self.x(self.report.seconds(fault.begins));
+        let until = fault.ends.map_or(self.span, |ends| self.report.seconds(ends));
+        let from = from.min(RIGHT - FAULT_WIDTH_MIN);
+        (from, (self.x(until) - from).max(FAULT_WIDTH_MIN))
     }
 
     /// Draws the numbered fault bars above the chart.
     fn faults(&self) -> String {
         let mut out = String::new();
-        for (strike, lane) in self.report.strikes.iter().zip(&self.lanes) {
-            let (x, width) = self.window(strike);
+        for (fault, lane) in self.report.strikes.iter().zip(&self.lanes) {
+            let (x, width) = self.window(fault);
             let y = 2.0 + LANE * f64::from(u32::try_from(*lane).unwrap_or_default());
-            let words = words(self.report, strike);
+            let description = describe_fault(self.report, fault);
             let (height, middle) = (LANE - 3.0, x + width / 2.0);
             out += &format!(
                 "<g><title>{words}</title><rect class=\"lane\" x=\"{x:.1}\" y=\"{y:.1}\" \
                  width=\"{width:.1}\" height=\"{height:.1}\" rx=\"2\"/><text class=\"lane-number\" \
                  x=\"{middle:.1}\" y=\"{:.1}\">{}</text></g>\n",
                 y + height - 4.0,
-                strike.number,
-                words = Escaped(&words),
+                fault.number,
+                words = Escaped(&description),
             );
         }
         out
     }
 
     fn shadows(&self, node: Option<usize>, y: f64, height: f64) -> String {
-        let of_node = |strike: &&Strike| node.is_none_or(|node| strike.strikes(node));
-        let strikes = self.report.strikes.iter().filter(of_node);
-        let rect = |strike: &Strike| {
-            let (x, width) = self.window(strike);
+        let of_node = |fault: &&FaultSummary| node.is_none_or(|node| fault.strikes(node));
+        let faults = self.report.strikes.iter().filter(of_node);
+        let rect = |fault: &FaultSummary| {
+            let (x, width) = self.window(fault);
             format!(
                 "<rect class=\"shadow\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" \
                  height=\"{height:.1}\"/>\n"
             )
         };
-        strikes.map(rect).collect()
+        faults.map(rect).collect()
     }
 
     fn axis(&self, y: f64) -> String {
@@ -132,8 +132,8 @@ pub fn availability(report: &Report) -> String {
             all.percent_told(),
         );
         out += &frame.shadows(Some(*node), y - 2.0, ROW + 4.0);
-        for (place, counts) in steps.iter().enumerate() {
-            out += &bar(&frame, place, *counts, y);
+        for (index, counts) in steps.iter().enumerate() {
+            out += &bar(&frame, index, *counts, y);
         }
         y += ROW + ROW_GAP;
     }
@@ -148,17 +148,22 @@ pub fn availability(report: &Report) -> String {
         report.total.unknown,
         report.strikes.len(),
     );
-    svg("availability", ["Share of calls served over time, by node", &description], &out, y + FOOT)
+    svg(
+        "availability",
+        ["Share of calls served over time, by node", &description],
+        &out,
+        y + AXIS_HEIGHT,
+    )
 }
 
 /// Draws the stacked bar of one time step. The order from the bottom is served, indeterminate,
 /// failed.
-fn bar(frame: &Frame<'_>, place: usize, counts: Counts, y: f64) -> String {
+fn bar(frame: &Frame<'_>, index: usize, counts: Counts, y: f64) -> String {
     if counts.asked() == 0 {
         return String::new();
     }
     let series = &frame.report.series;
-    let (from, until) = (seconds(series.begin_of(place)), seconds(series.begin_of(place + 1)));
+    let (from, until) = (seconds(series.begin_of(index)), seconds(series.begin_of(index + 1)));
     let (x, width) = (frame.x(from), (frame.x(until) - frame.x(from) - 0.4).max(0.4));
     let mut out = format!(
         "<g><title>{} from {from:.0} s: {} served, {} indeterminate, {} failed</title>",
@@ -208,7 +213,7 @@ pub fn latency(report: &Report) -> String {
              <text class=\"label end\" x=\"{:.1}\" y=\"{:.1}\">{}</text>\n",
             LEFT - 6.0,
             y + 5.0,
-            decade_told(decade),
+            format_decade(decade),
         );
     }
     for (class, pick) in LINES {
@@ -216,11 +221,12 @@ pub fn latency(report: &Report) -> String {
     }
     out += &frame.axis(bottom);
     let worst = report.functions.values().filter_map(|(_, times)| *times);
-    let most = worst.map(|times| times.most).max().map_or_else(|| "none".to_owned(), told);
+    let most =
+        worst.map(|times| times.most).max().map_or_else(|| "none".to_owned(), format_duration);
     let description =
         format!("Maximum latency of served calls: {most}. A table with the values follows.");
     let title = "Latency of calls that were served, over time, on a logarithmic scale";
-    svg("latency", [title, &description], &out, bottom + FOOT)
+    svg("latency", [title, &description], &out, bottom + AXIS_HEIGHT)
 }
 
 fn line(frame: &Frame<'_>, class: &str, height: &dyn Fn(&Quantiles) -> f64) -> String {
@@ -228,12 +234,12 @@ fn line(frame: &Frame<'_>, class: &str, height: &dyn Fn(&Quantiles) -> f64) -> S
     let half = seconds(series.step) / 2.0;
     let mut path = String::new();
     let mut is_open = false;
-    for (place, times) in series.times.iter().enumerate() {
+    for (index, times) in series.times.iter().enumerate() {
         let Some(times) = times else {
             is_open = false;
             continue;
         };
-        let (x, y) = (frame.x(seconds(series.begin_of(place)) + half), height(times));
+        let (x, y) = (frame.x(seconds(series.begin_of(index)) + half), height(times));
         // The short initial stroke makes an isolated data point visible.
         let stroke =
             if is_open { format!("L{x:.1} {y:.1}") } else { format!("M{x:.1} {y:.1}h0.1") };
@@ -256,7 +262,7 @@ fn decades(report: &Report) -> (i32, i32) {
     (low, high.max(low + 1))
 }
 
-fn decade_told(decade: i32) -> String {
+fn format_decade(decade: i32) -> String {
     match decade {
         ..=-4 => format!("{:.0} us", 10_f64.powi(decade + 6)),
         -3..=-1 => format!("{:.0} ms", 10_f64.powi(decade + 3)),
@@ -265,13 +271,13 @@ fn decade_told(decade: i32) -> String {
 }
 
 /// Assigns each fault to a lane. Faults in one lane overlap only if all lanes are in use.
-fn lanes(strikes: &[Strike]) -> Vec<usize> {
+fn lanes(faults: &[FaultSummary]) -> Vec<usize> {
     let mut ends: Vec<u64> = Vec::new();
-    strikes
+    faults
         .iter()
-        .map(|strike| {
-            let until = strike.ends.unwrap_or(u64::MAX);
-            let free = ends.iter().position(|end| *end <= strike.begins);
+        .map(|fault| {
+            let until = fault.ends.unwrap_or(u64::MAX);
+            let free = ends.iter().position(|end| *end <= fault.begins);
             let lane = free.unwrap_or(ends.len()).min(LANES_MAX - 1);
             match ends.get_mut(lane) {
                 Some(end) => *end = until.max(*end),
@@ -283,13 +289,13 @@ fn lanes(strikes: &[Strike]) -> Vec<usize> {
 }
 
 /// Describes a fault in one line.
-fn words(report: &Report, strike: &Strike) -> String {
-    let ends = strike
+fn describe_fault(report: &Report, fault: &FaultSummary) -> String {
+    let ends = fault
         .ends
         .map_or_else(|| "the end".to_owned(), |ends| format!("{:.1} s", report.seconds(ends)));
-    let (number, name, struck) = (strike.number, &strike.name, strike.struck());
-    let begins = report.seconds(strike.begins);
-    format!("{number}: {name} {struck} from {begins:.1} s to {ends}, {}", strike.took_told())
+    let (number, name, targets) = (fault.number, &fault.name, fault.struck());
+    let begins = report.seconds(fault.begins);
+    format!("{number}: {name} {targets} from {begins:.1} s to {ends}, {}", fault.took_told())
 }
 
 /// Returns the interval between axis labels in seconds.

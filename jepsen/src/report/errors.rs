@@ -16,7 +16,7 @@ const DIGITS_MAX: usize = 3;
 
 /// A group of calls with the same error.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mishap {
+pub struct ErrorGroup {
     /// The normalized error message.
     pub what: String,
     /// Whether the calls failed or are indeterminate.
@@ -31,8 +31,8 @@ pub struct Mishap {
 
 /// Groups all unserved calls by error, most frequent first.
 #[must_use]
-pub fn mishaps(calls: &[Call<'_>]) -> Vec<Mishap> {
-    let mut kinds: BTreeMap<(String, bool), Mishap> = BTreeMap::new();
+pub fn group_errors(calls: &[Call<'_>]) -> Vec<ErrorGroup> {
+    let mut kinds: BTreeMap<(String, bool), ErrorGroup> = BTreeMap::new();
     for call in calls.iter().filter(|call| !call.was_served()) {
         let error = call.end.and_then(|end| end.error.as_deref());
         let none = if call.end.is_some() { "no reason given" } else { "no response" };
@@ -40,22 +40,22 @@ pub fn mishaps(calls: &[Call<'_>]) -> Vec<Mishap> {
         let outcome = call.outcome();
         let kind = kinds.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {
             let (functions, nodes) = (BTreeSet::new(), BTreeSet::new());
-            Mishap { what, outcome, count: 0, functions, nodes }
+            ErrorGroup { what, outcome, count: 0, functions, nodes }
         });
         kind.count += 1;
         kind.functions.insert(call.f().to_owned());
         kind.nodes.extend(call.begin.node);
     }
-    let mut sorted: Vec<Mishap> = kinds.into_values().collect();
-    sorted.sort_by_key(|mishap| std::cmp::Reverse(mishap.count));
+    let mut sorted: Vec<ErrorGroup> = kinds.into_values().collect();
+    sorted.sort_by_key(|group| std::cmp::Reverse(group.count));
     if sorted.len() > KINDS_MAX {
         let rest = sorted.split_off(KINDS_MAX - 1);
-        sorted.push(Mishap {
+        sorted.push(ErrorGroup {
             what: format!("{} other kinds", rest.len()),
             outcome: Kind::Info,
-            count: rest.iter().map(|mishap| mishap.count).sum(),
-            functions: rest.iter().flat_map(|mishap| mishap.functions.clone()).collect(),
-            nodes: rest.iter().flat_map(|mishap| mishap.nodes.clone()).collect(),
+            count: rest.iter().map(|group| group.count).sum(),
+            functions: rest.iter().flat_map(|group| group.functions.clone()).collect(),
+            nodes: rest.iter().flat_map(|group| group.nodes.clone()).collect(),
         });
     }
     sorted
@@ -64,14 +64,14 @@ pub fn mishaps(calls: &[Call<'_>]) -> Vec<Mishap> {
 fn kind(error: &str) -> String {
     let mut kind = String::new();
     let mut digits = String::new();
-    for letter in error.chars().chain(['\n']) {
-        if letter.is_ascii_digit() {
-            digits.push(letter);
+    for character in error.chars().chain(['\n']) {
+        if character.is_ascii_digit() {
+            digits.push(character);
             continue;
         }
         kind.push_str(if digits.len() > DIGITS_MAX { "#" } else { &digits });
         digits.clear();
-        kind.push(letter);
+        kind.push(character);
     }
     super::markup::shortened(kind.trim_end(), LENGTH_MAX)
 }
@@ -81,7 +81,7 @@ mod tests {
     use super::kind;
 
     #[test]
-    fn ports_tell_no_kinds_apart_and_codes_do() {
+    fn ports_are_masked_and_status_codes_are_not() {
         assert_eq!(kind("503 from 127.0.0.1:49152"), "503 from 127.0.0.1:#");
         assert_eq!(kind("took 12345"), "took #");
         assert_eq!(kind("404"), "404");

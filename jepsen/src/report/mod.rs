@@ -7,13 +7,13 @@
 //! 4. A text report has fewer than [`text::LINES_MAX`] lines.
 
 pub mod chart;
+pub mod directory;
 pub mod errors;
+pub mod fault_summary;
 pub mod markup;
 pub mod page;
 pub mod quantiles;
 pub mod series;
-pub mod shelf;
-pub mod strike;
 pub mod text;
 pub mod witness;
 
@@ -29,10 +29,10 @@ use crate::checker::suite::worst;
 use crate::checker::{Finding, Verdict};
 use crate::history::Entry;
 
-use errors::Mishap;
+use errors::ErrorGroup;
+use fault_summary::FaultSummary;
 use quantiles::Quantiles;
 use series::{Counts, Series};
-use strike::Strike;
 
 /// The data of a report.
 #[derive(Clone, Debug)]
@@ -52,13 +52,13 @@ pub struct Report {
     /// The verdicts of the checkers.
     pub verdicts: Vec<Verdict>,
     /// The faults, ordered by start time.
-    pub strikes: Vec<Strike>,
+    pub strikes: Vec<FaultSummary>,
     /// The time series of the calls.
     pub series: Series,
     /// The outcome counts and the latency of served calls, by function.
     pub functions: BTreeMap<String, (Counts, Option<Quantiles>)>,
     /// The error groups, most frequent first.
-    pub mishaps: Vec<Mishap>,
+    pub mishaps: Vec<ErrorGroup>,
 }
 
 impl Report {
@@ -77,8 +77,10 @@ impl Report {
             total.count(call);
         }
         let faults = faults(entries);
-        let strikes =
-            (1..).zip(&faults).map(|(number, fault)| Strike::of(number, fault, &calls)).collect();
+        let strikes = (1..)
+            .zip(&faults)
+            .map(|(number, fault)| FaultSummary::of(number, fault, &calls))
+            .collect();
         Ok(Self {
             title: title.to_owned(),
             promised: String::new(),
@@ -90,7 +92,7 @@ impl Report {
             strikes,
             series: Series::of(&calls, begins, ends),
             functions: functions(&calls),
-            mishaps: errors::mishaps(&calls),
+            mishaps: errors::group_errors(&calls),
         })
     }
 
@@ -115,7 +117,7 @@ pub fn seconds(nanos: u64) -> f64 {
 
 /// Returns the one-word label of a finding.
 #[must_use]
-pub const fn word(finding: Finding) -> &'static str {
+pub const fn finding_label(finding: Finding) -> &'static str {
     match finding {
         Finding::Holds => "holds",
         Finding::Violated => "VIOLATED",
@@ -130,7 +132,7 @@ pub(crate) fn write(path: &Path, text: &str) -> anyhow::Result<()> {
 
 /// Returns the label of a finding with a symbol, so that the report does not rely on color alone.
 #[must_use]
-pub const fn mark(finding: Finding) -> &'static str {
+pub const fn finding_badge(finding: Finding) -> &'static str {
     match finding {
         Finding::Holds => "\u{2713} holds",
         Finding::Violated => "\u{2717} violated",
@@ -142,14 +144,14 @@ pub const fn mark(finding: Finding) -> &'static str {
 #[must_use]
 pub fn count(number: usize) -> String {
     let digits = number.to_string();
-    let mut shown = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            shown.push(',');
+    let mut formatted = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            formatted.push(',');
         }
-        shown.push(digit);
+        formatted.push(digit);
     }
-    shown
+    formatted
 }
 
 fn functions(calls: &[Call<'_>]) -> BTreeMap<String, (Counts, Option<Quantiles>)> {
@@ -157,12 +159,12 @@ fn functions(calls: &[Call<'_>]) -> BTreeMap<String, (Counts, Option<Quantiles>)
     for call in calls {
         let (counts, times) = found.entry(call.f()).or_default();
         counts.count(call);
-        times.extend(series::served_after(call));
+        times.extend(series::served_latency(call));
     }
-    let told = found
+    let rows = found
         .into_iter()
         .map(|(name, (counts, mut times))| (name.to_owned(), (counts, Quantiles::of(&mut times))));
-    told.collect()
+    rows.collect()
 }
 
 #[cfg(test)]
@@ -170,9 +172,9 @@ mod tests {
     use super::count;
 
     #[test]
-    fn thousands_stand_apart() {
-        let shown = [0, 999, 1_000, 65_536, 1_234_567].map(count);
+    fn counts_have_thousands_separators() {
+        let formatted = [0, 999, 1_000, 65_536, 1_234_567].map(count);
 
-        assert_eq!(shown, ["0", "999", "1,000", "65,536", "1,234,567"]);
+        assert_eq!(formatted, ["0", "999", "1,000", "65,536", "1,234,567"]);
     }
 }

@@ -1,12 +1,12 @@
 //! The HTML report: a self-contained page without scripts or external resources.
 
 use super::chart;
+use super::fault_summary::{FaultSummary, Side, format_nodes};
 use super::markup::{Escaped, shortened};
-use super::quantiles::told;
+use super::quantiles::format_duration;
 use super::series::{Counts, name};
-use super::strike::{Side, Strike, listed};
 use super::witness::drawing;
-use super::{Report, count, mark, seconds, word};
+use super::{Report, count, finding_badge, finding_label, seconds};
 use crate::checker::{Finding, Verdict, Violation};
 use crate::history::{Entry, Kind};
 
@@ -23,18 +23,18 @@ const VALUE_MAX: usize = 120;
 pub fn page(report: &Report) -> String {
     let (title, finding) = (Escaped(&report.title), report.finding());
     [
-        opening(&format!("{}: {}", word(finding), report.title)),
+        opening(&format!("{}: {}", finding_label(finding), report.title)),
         format!(
             "<h1><span class=\"finding {}\">{}</span> {title}</h1>\n",
             class(finding),
-            mark(finding),
+            finding_badge(finding),
         ),
-        head(report),
+        summary(report),
         verdicts(report),
         availability(report),
         latency(report),
         faults(report),
-        mishaps(report),
+        errors(report),
         "</main>\n</body>\n</html>\n".to_owned(),
     ]
     .concat()
@@ -59,7 +59,7 @@ pub(super) const fn class(finding: Finding) -> &'static str {
     }
 }
 
-fn head(report: &Report) -> String {
+fn summary(report: &Report) -> String {
     let Report { promised, total, processes, strikes, .. } = report;
     let promised = if promised.is_empty() {
         String::new()
@@ -93,16 +93,16 @@ fn verdicts(report: &Report) -> String {
 
 fn one_verdict(report: &Report, number: usize, verdict: &Verdict) -> String {
     let finding = verdict.finding;
-    let figures = verdict.figures.iter();
-    let figures = figures.map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>();
+    let stats = verdict.figures.iter();
+    let stats = stats.map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>();
     let mut out = format!(
         "<article class=\"verdict {}\">\n<h3><span class=\"finding {}\">{}</span> {}</h3>\n<p \
          class=\"faint\">{}</p>\n",
         class(finding),
         class(finding),
-        mark(finding),
+        finding_badge(finding),
         Escaped(verdict.checker),
-        Escaped(&figures.join("; ")),
+        Escaped(&stats.join("; ")),
     );
     if !verdict.doubts.is_empty() {
         let doubts = verdict.doubts.iter().take(VIOLATIONS_MAX);
@@ -117,8 +117,8 @@ fn one_verdict(report: &Report, number: usize, verdict: &Verdict) -> String {
         let all = count(verdict.violated);
         out += &format!("<p>Violations: {all} ({shown} shown).</p>\n");
     }
-    for (place, violation) in verdict.violations.iter().take(VIOLATIONS_MAX).enumerate() {
-        out += &one_violation(report, &format!("proof-{number}-{place}"), violation);
+    for (index, violation) in verdict.violations.iter().take(VIOLATIONS_MAX).enumerate() {
+        out += &one_violation(report, &format!("proof-{number}-{index}"), violation);
     }
     out + "</article>\n"
 }
@@ -160,11 +160,11 @@ fn availability(report: &Report) -> String {
     let nodes: Vec<String> = report.series.nodes.keys().map(|node| name(*node)).collect();
     let mut titles = vec!["start (s)"];
     titles.extend(nodes.iter().map(String::as_str));
-    let rows = (0..report.series.steps()).map(|place| {
-        let begin = Cell::Number(format!("{:.0}", seconds(report.series.begin_of(place))));
+    let rows = (0..report.series.steps()).map(|index| {
+        let begin = Cell::Number(format!("{:.0}", seconds(report.series.begin_of(index))));
         let counts = report.series.nodes.values().map(|steps| {
-            let counts = steps.get(place).copied().unwrap_or_default();
-            Cell::Number(counts_told(counts))
+            let counts = steps.get(index).copied().unwrap_or_default();
+            Cell::Number(format_counts(counts))
         });
         std::iter::once(begin).chain(counts).collect()
     });
@@ -180,7 +180,7 @@ fn availability(report: &Report) -> String {
     )
 }
 
-fn counts_told(counts: Counts) -> String {
+fn format_counts(counts: Counts) -> String {
     if counts.asked() == 0 {
         String::new()
     } else {
@@ -192,13 +192,15 @@ fn latency(report: &Report) -> String {
     let functions = report.functions.iter().map(|(name, (counts, times))| {
         let mut row = vec![Cell::Text(name.clone())];
         row.extend([counts.served, counts.refused, counts.unknown].map(count).map(Cell::Number));
-        let times = times.map(|times| [times.half, times.p95, times.p99, times.most].map(told));
+        let times =
+            times.map(|times| [times.half, times.p95, times.p99, times.most].map(format_duration));
         row.extend(times.unwrap_or_default().map(Cell::Number));
         row
     });
-    let steps = report.series.times.iter().enumerate().map(|(place, times)| {
-        let mut row = vec![Cell::Number(format!("{:.0}", seconds(report.series.begin_of(place))))];
-        let times = times.map(|times| [times.half, times.p95, times.p99, times.most].map(told));
+    let steps = report.series.times.iter().enumerate().map(|(index, times)| {
+        let mut row = vec![Cell::Number(format!("{:.0}", seconds(report.series.begin_of(index))))];
+        let times =
+            times.map(|times| [times.half, times.p95, times.p99, times.most].map(format_duration));
         row.extend(times.unwrap_or_default().map(Cell::Number));
         row
     });
@@ -221,7 +223,7 @@ fn faults(report: &Report) -> String {
         return "<section>\n<h2>Faults</h2>\n<p>No faults were injected.</p>\n</section>\n"
             .to_owned();
     }
-    let rows = report.strikes.iter().map(|strike| fault_row(report, strike)).collect();
+    let rows = report.strikes.iter().map(|fault| fault_row(report, fault)).collect();
     let titles = [
         "",
         "fault",
@@ -236,38 +238,39 @@ fn faults(report: &Report) -> String {
     format!("<section>\n<h2>Faults</h2>\n{}</section>\n", table(&titles, rows))
 }
 
-fn fault_row(report: &Report, strike: &Strike) -> Vec<Cell> {
+fn fault_row(report: &Report, fault: &FaultSummary) -> Vec<Cell> {
     let moment = |time: u64| format!("{:.1}", report.seconds(time));
-    let side =
-        |side: &Side| format!("{}: {} served", listed(&side.nodes), side.counts.percent_told());
-    let sides: Vec<String> = strike.sides.iter().map(side).collect();
+    let side = |side: &Side| {
+        format!("{}: {} served", format_nodes(&side.nodes), side.counts.percent_told())
+    };
+    let sides: Vec<String> = fault.sides.iter().map(side).collect();
     vec![
-        Cell::Number(strike.number.to_string()),
-        Cell::Text(strike.name.clone()),
-        Cell::Number(moment(strike.begins)),
-        Cell::Number(strike.ends.map_or_else(|| "no end".to_owned(), moment)),
-        Cell::Text(strike.struck()),
-        Cell::Long(strike.about.clone()),
-        Cell::Text(strike.took_told().to_owned()),
-        Cell::Long(strike.effect.clone()),
+        Cell::Number(fault.number.to_string()),
+        Cell::Text(fault.name.clone()),
+        Cell::Number(moment(fault.begins)),
+        Cell::Number(fault.ends.map_or_else(|| "no end".to_owned(), moment)),
+        Cell::Text(fault.struck()),
+        Cell::Long(fault.about.clone()),
+        Cell::Text(fault.took_told().to_owned()),
+        Cell::Long(fault.effect.clone()),
         Cell::Long(sides.join("; ")),
     ]
 }
 
-fn mishaps(report: &Report) -> String {
+fn errors(report: &Report) -> String {
     if report.mishaps.is_empty() {
         return "<section>\n<h2>Errors</h2>\n<p>No errors occurred.</p>\n</section>\n".to_owned();
     }
-    let rows = report.mishaps.iter().map(|mishap| {
-        let outcome = if mishap.outcome == Kind::Fail { "failed" } else { "indeterminate" };
-        let nodes: Vec<usize> = mishap.nodes.iter().copied().collect();
-        let functions: Vec<&str> = mishap.functions.iter().map(String::as_str).collect();
+    let rows = report.mishaps.iter().map(|group| {
+        let outcome = if group.outcome == Kind::Fail { "failed" } else { "indeterminate" };
+        let nodes: Vec<usize> = group.nodes.iter().copied().collect();
+        let functions: Vec<&str> = group.functions.iter().map(String::as_str).collect();
         vec![
-            Cell::Number(count(mishap.count)),
+            Cell::Number(count(group.count)),
             Cell::Text(outcome.to_owned()),
-            Cell::Long(mishap.what.clone()),
+            Cell::Long(group.what.clone()),
             Cell::Text(functions.join(", ")),
-            Cell::Text(listed(&nodes)),
+            Cell::Text(format_nodes(&nodes)),
         ]
     });
     let titles = ["calls", "outcome", "error", "call", "nodes"];
@@ -282,7 +285,7 @@ enum Cell {
 }
 
 fn table(titles: &[&str], rows: Vec<Vec<Cell>>) -> String {
-    let head = titles.iter().map(|title| format!("<th scope=\"col\">{}</th>", Escaped(title)));
+    let header = titles.iter().map(|title| format!("<th scope=\"col\">{}</th>", Escaped(title)));
     let row = |cells: Vec<Cell>| {
         let cells = cells.iter().map(|cell| match cell {
             Cell::Text(text) => format!("<td>{}</td>", Escaped(text)),
@@ -294,7 +297,7 @@ fn table(titles: &[&str], rows: Vec<Vec<Cell>>) -> String {
     format!(
         "<div class=\"wide\" tabindex=\"0\" role=\"region\" aria-label=\"table\"><table>\n<thead>\
          <tr>{}</tr></thead>\n<tbody>\n{}</tbody>\n</table></div>\n",
-        head.collect::<String>(),
+        header.collect::<String>(),
         rows.into_iter().map(row).collect::<String>(),
     )
 }

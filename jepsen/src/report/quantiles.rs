@@ -29,7 +29,7 @@ impl Quantiles {
 
 /// Formats a duration compactly in seconds or milliseconds.
 #[must_use]
-pub fn told(nanos: u64) -> String {
+pub fn format_duration(nanos: u64) -> String {
     let seconds = super::seconds(nanos);
     if seconds >= 9.95 {
         format!("{seconds:.0} s")
@@ -44,10 +44,10 @@ pub fn told(nanos: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Quantiles, told};
+    use super::{Quantiles, format_duration};
 
     #[test]
-    fn a_quantile_is_the_least_time_that_so_many_are_not_above() {
+    fn percentiles_use_the_nearest_rank() {
         let mut times: Vec<u64> = (1..=200).rev().collect();
 
         let found = Quantiles::of(&mut times);
@@ -58,9 +58,10 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_told_in_the_unit_that_suits_it() {
-        let shown = [40_000, 3_140_000, 99_600_000, 1_000_000_000, 12_400_000_000].map(told);
+    fn durations_use_a_suitable_unit() {
+        let formatted =
+            [40_000, 3_140_000, 99_600_000, 1_000_000_000, 12_400_000_000].map(format_duration);
 
-        assert_eq!(shown, ["0.0 ms", "3.1 ms", "100 ms", "1.0 s", "12 s"]);
+        assert_eq!(formatted, ["0.0 ms", "3.1 ms", "100 ms", "1.0 s", "12 s"]);
     }
 }

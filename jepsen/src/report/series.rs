@@ -75,7 +75,7 @@ pub fn ratio(part: usize, whole: usize) -> f64 {
 
 /// Returns the latency of a served call in nanoseconds.
 #[must_use]
-pub fn served_after(call: &Call<'_>) -> Option<u64> {
+pub fn served_latency(call: &Call<'_>) -> Option<u64> {
     let end = call.end.filter(|_| call.was_served())?;
     Some(end.time.saturating_sub(call.begin.time))
 }
@@ -97,21 +97,21 @@ impl Series {
     pub fn of(calls: &[Call<'_>], begins: u64, ends: u64) -> Self {
         let span = ends.saturating_sub(begins);
         let step = span.div_ceil(STEPS_MAX).max(1).next_multiple_of(STEP);
-        let place = |time: u64| {
+        let step_index = |time: u64| {
             usize::try_from(time.saturating_sub(begins).min(span) / step).unwrap_or_default()
         };
-        let steps = place(ends) + 1;
+        let steps = step_index(ends) + 1;
         let mut nodes: BTreeMap<usize, Vec<Counts>> = BTreeMap::new();
         let mut times = vec![Vec::new(); steps];
         for call in calls {
-            let at = place(call.begin.time);
+            let at = step_index(call.begin.time);
             let node = nodes.entry(call.begin.node.unwrap_or(0));
             let counts = node.or_insert_with(|| vec![Counts::default(); steps]);
             if let Some(counts) = counts.get_mut(at) {
                 counts.count(call);
             }
             if let Some(times) = times.get_mut(at) {
-                times.extend(served_after(call));
+                times.extend(served_latency(call));
             }
         }
         let times = times.iter_mut().map(|times| Quantiles::of(times)).collect();

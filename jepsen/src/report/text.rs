@@ -1,10 +1,10 @@
 //! The text report, which fits on one terminal screen.
 
+use super::fault_summary::{FaultSummary, Side, format_nodes};
 use super::markup::{plain, shortened};
-use super::quantiles::{Quantiles, told};
+use super::quantiles::{Quantiles, format_duration};
 use super::series::{Counts, name};
-use super::strike::{Side, Strike, listed};
-use super::{Report, count, word};
+use super::{Report, count, finding_label};
 use crate::checker::{Finding, Verdict};
 
 /// Exclusive upper limit on the number of lines in a report.
@@ -18,10 +18,10 @@ const COLUMNS: usize = 72;
 
 /// Maximum number of entries in each section.
 const VERDICTS_MAX: usize = 6;
-const STRIKES_MAX: usize = 10;
+const FAULTS_MAX: usize = 10;
 const NODES_MAX: usize = 7;
 const FUNCTIONS_MAX: usize = 5;
-const MISHAPS_MAX: usize = 5;
+const ERRORS_MAX: usize = 5;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
@@ -29,20 +29,20 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 #[must_use]
 pub fn text(report: &Report) -> String {
     let parts = [
-        head(report),
+        summary(report),
         verdicts(report),
-        strikes(report),
+        faults(report),
         availability(report),
         latency(report),
-        mishaps(report),
+        errors(report),
     ];
     let lines = parts.into_iter().flatten();
     lines.map(|line| shortened(&plain(&line), WIDTH) + "\n").collect()
 }
 
-fn head(report: &Report) -> Vec<String> {
+fn summary(report: &Report) -> Vec<String> {
     let Report { title, promised, total, processes, .. } = report;
-    let mut lines = vec![format!("{}: {title}", word(report.finding()))];
+    let mut lines = vec![format!("{}: {title}", finding_label(report.finding()))];
     if !promised.is_empty() {
         lines.push(format!("checked against: {promised}"));
     }
@@ -61,7 +61,7 @@ fn head(report: &Report) -> Vec<String> {
 
 /// Builds a section of at most `most` lines plus a title. If lines are omitted, the last line gives
 /// their number.
-fn some(title: &str, mut lines: Vec<String>, most: usize) -> Vec<String> {
+fn section(title: &str, mut lines: Vec<String>, most: usize) -> Vec<String> {
     if lines.len() > most {
         let left = lines.len() + 1 - most;
         lines.truncate(most - 1);
@@ -85,10 +85,10 @@ fn verdicts(report: &Report) -> Vec<String> {
 }
 
 fn verdict_lines(verdict: &Verdict) -> Vec<String> {
-    let figures = verdict.figures.iter().map(|(name, value)| format!("{name} {value}"));
-    let figures = figures.collect::<Vec<_>>().join(", ");
-    let finding = word(verdict.finding);
-    let mut lines = vec![format!("  {finding:<9} {}: {figures}", verdict.checker)];
+    let stats = verdict.figures.iter().map(|(name, value)| format!("{name} {value}"));
+    let stats = stats.collect::<Vec<_>>().join(", ");
+    let finding = finding_label(verdict.finding);
+    let mut lines = vec![format!("  {finding:<9} {}: {stats}", verdict.checker)];
     if let Some(first) = verdict.violations.first() {
         let key = first.key.as_deref().unwrap_or_default();
         lines.push(format!(
@@ -104,22 +104,27 @@ fn verdict_lines(verdict: &Verdict) -> Vec<String> {
     lines
 }
 
-fn strikes(report: &Report) -> Vec<String> {
-    let line = |strike: &Strike| {
-        let begins = report.seconds(strike.begins);
-        let ends = strike.ends.map(|ends| format!("{:.1}", report.seconds(ends)));
+fn faults(report: &Report) -> Vec<String> {
+    let line = |fault: &FaultSummary| {
+        let begins = report.seconds(fault.begins);
+        let ends = fault.ends.map(|ends| format!("{:.1}", report.seconds(ends)));
         let ends = ends.unwrap_or_else(|| "?".to_owned());
-        let side =
-            |side: &Side| format!("{} {} served", listed(&side.nodes), side.counts.percent_told());
-        let sides = strike.sides.iter().map(side).collect::<Vec<_>>().join(" | ");
-        let rest = [strike.took_told().to_owned(), sides, strike.effect.clone()];
+        let side = |side: &Side| {
+            format!("{} {} served", format_nodes(&side.nodes), side.counts.percent_told())
+        };
+        let sides = fault.sides.iter().map(side).collect::<Vec<_>>().join(" | ");
+        let rest = [fault.took_told().to_owned(), sides, fault.effect.clone()];
         let rest = rest.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ");
-        let (number, name, struck) = (strike.number, &strike.name, strike.struck());
-        format!("  {number:>2} {begins:>6.1} - {ends:>5} s {name} {struck}: {rest}")
+        let (number, name, targets) = (fault.number, &fault.name, fault.struck());
+        format!("  {number:>2} {begins:>6.1} - {ends:>5} s {name} {targets}: {rest}")
     };
-    let idle = report.strikes.iter().filter(|one| one.took == super::strike::Took::Nothing).count();
+    let idle = report
+        .strikes
+        .iter()
+        .filter(|one| one.took == super::fault_summary::EffectStatus::Nothing)
+        .count();
     let title = format!("FAULTS: {} ({idle} without effect)", report.strikes.len());
-    some(&title, report.strikes.iter().map(line).collect(), STRIKES_MAX)
+    section(&title, report.strikes.iter().map(line).collect(), FAULTS_MAX)
 }
 
 /// Returns the number of time steps per column.
@@ -158,9 +163,9 @@ fn fault_line(report: &Report, per_column: usize) -> String {
     let time = |column: usize| report.begins + report.series.begin_of(column * per_column);
     (0..columns)
         .map(|column| {
-            let lasts = |strike: &&Strike| {
-                strike.begins < time(column + 1)
-                    && strike.ends.is_none_or(|ends| ends >= time(column))
+            let lasts = |fault: &&FaultSummary| {
+                fault.begins < time(column + 1)
+                    && fault.ends.is_none_or(|ends| ends >= time(column))
             };
             match report.strikes.iter().filter(lasts).count() {
                 0 => ' ',
@@ -179,7 +184,8 @@ fn bar(share: f64) -> char {
 
 fn latency(report: &Report) -> Vec<String> {
     let line = |(name, (counts, times)): (&String, &(Counts, Option<Quantiles>))| {
-        let times = times.map(|times| [times.half, times.p95, times.p99, times.most].map(told));
+        let times =
+            times.map(|times| [times.half, times.p95, times.p99, times.most].map(format_duration));
         let [half, p95, p99, most] = times.unwrap_or_default();
         let served = count(counts.served);
         format!("  {name:<14}{served:>9} {half:>8} {p95:>8} {p99:>8} {most:>8}")
@@ -188,7 +194,7 @@ fn latency(report: &Report) -> Vec<String> {
         "{:<16}{:>9} {:>8} {:>8} {:>8} {:>8}",
         "LATENCY", "served", "p50", "p95", "p99", "max"
     );
-    let mut lines = some(&title, report.functions.iter().map(line).collect(), FUNCTIONS_MAX);
+    let mut lines = section(&title, report.functions.iter().map(line).collect(), FUNCTIONS_MAX);
     let slowest: Vec<u64> = report
         .series
         .times
@@ -202,16 +208,16 @@ fn latency(report: &Report) -> Vec<String> {
             .iter()
             .map(|nanos| if *nanos == 0 { '.' } else { bar(share(*nanos) * 0.999) })
             .collect();
-        lines.push(format!("  p99 {:>7} |{bars}|", told(most)));
+        lines.push(format!("  p99 {:>7} |{bars}|", format_duration(most)));
     }
     lines
 }
 
-fn mishaps(report: &Report) -> Vec<String> {
-    let lines = report.mishaps.iter().map(|mishap| {
-        let outcome = if mishap.outcome == crate::history::Kind::Fail { "fail" } else { "info" };
-        let nodes: Vec<usize> = mishap.nodes.iter().copied().collect();
-        format!("  {:>7} {outcome} {} ({})", count(mishap.count), mishap.what, listed(&nodes))
+fn errors(report: &Report) -> Vec<String> {
+    let lines = report.mishaps.iter().map(|group| {
+        let outcome = if group.outcome == crate::history::Kind::Fail { "fail" } else { "info" };
+        let nodes: Vec<usize> = group.nodes.iter().copied().collect();
+        format!("  {:>7} {outcome} {} ({})", count(group.count), group.what, format_nodes(&nodes))
     });
-    some("ERRORS", lines.collect(), MISHAPS_MAX)
+    section("ERRORS", lines.collect(), ERRORS_MAX)
 }

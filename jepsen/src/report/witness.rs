@@ -10,7 +10,7 @@ use crate::history::Kind;
 const CALLS_MAX: usize = 16;
 
 /// Maximum length of a call's label in characters.
-const LETTERS_MAX: usize = 42;
+const LABEL_CHARS_MAX: usize = 42;
 
 const ROW: f64 = 44.0;
 const LEFT: f64 = 6.0;
@@ -28,15 +28,15 @@ pub fn drawing(id: &str, violation: &Violation) -> String {
     let number = |count: usize| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
     let step = (WIDTH - 2.0 * LEFT) / number(lines.len() + 1);
     let x = |line: u64| {
-        let place = lines.iter().position(|other| *other == line);
-        LEFT + step * number(place.unwrap_or(lines.len() + 1))
+        let index = lines.iter().position(|other| *other == line);
+        LEFT + step * number(index.unwrap_or(lines.len() + 1))
     };
     let mut out = String::new();
     let mut y = 0.0;
     for call in calls.iter().take(CALLS_MAX) {
         let from = x(call.begins());
         let width = (x(call.ends()) - from).max(2.0);
-        let words = words(call);
+        let label = describe_call(call);
         let class = if call.ends() == u64::MAX { "unknown" } else { "served" };
         // Right-align labels that would start in the right half, so that they fit.
         let (anchor, at) = if from > WIDTH / 2.0 { (" end", WIDTH - LEFT) } else { ("", from) };
@@ -45,16 +45,16 @@ pub fn drawing(id: &str, violation: &Violation) -> String {
              class=\"{class}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" height=\"10\" \
              rx=\"3\"/>\n",
             y + 20.0,
-            Escaped(&shortened(&words, LETTERS_MAX)),
+            Escaped(&shortened(&label, LABEL_CHARS_MAX)),
             y + 27.0,
         );
         y += ROW;
     }
-    let description = calls.iter().map(words).collect::<Vec<_>>().join("; ");
+    let description = calls.iter().map(describe_call).collect::<Vec<_>>().join("; ");
     svg(id, ["The calls that demonstrate the violation, in history order", &description], &out, y)
 }
 
-fn words(call: &Call<'_>) -> String {
+fn describe_call(call: &Call<'_>) -> String {
     let value = call.value();
     let verb = match call.outcome() {
         Kind::Ok => "",

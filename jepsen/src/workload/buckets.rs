@@ -19,20 +19,22 @@ impl Workload {
     ) -> anyhow::Result<()> {
         if self.has_strong_keys() {
             // The S3 API cannot set this option, so use the CLI.
-            let kept = ["--kv", "strong", "--level", self.level()];
+            let settings = ["--kv", "strong", "--level", self.level()];
             let owner = ["--owner", client.access_key_id()];
-            let command = [&["bucket", "create", bucket][..], &kept[..], &owner[..]].concat();
+            let command = [&["bucket", "create", bucket][..], &settings[..], &owner[..]].concat();
             cluster.command(&command)?;
             return Ok(());
         }
         let node = cluster.members_places().first().context("the cluster has no members")?.s3;
-        let mut made = client.create_bucket(node, bucket, Some(self.level())).await;
-        if made == Outcome::Ok(()) && self.keeps_versions() {
-            made = client.keep_versions(node, bucket).await;
+        let mut outcome = client.create_bucket(node, bucket, Some(self.level())).await;
+        if outcome == Outcome::Ok(()) && self.keeps_versions() {
+            outcome = client.keep_versions(node, bucket).await;
         }
-        match made {
+        match outcome {
             Outcome::Ok(()) => Ok(()),
-            Outcome::Fail(why) | Outcome::Info(why) => bail!("cannot create the bucket: {why}"),
+            Outcome::Fail(reason) | Outcome::Info(reason) => {
+                bail!("cannot create the bucket: {reason}")
+            }
         }
     }
 }

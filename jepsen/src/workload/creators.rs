@@ -4,8 +4,8 @@
 
 use quorate::env::Clock;
 
-use super::hand::{Hand, Where};
-use crate::content::Sizes;
+use super::worker::{Target, Worker};
+use crate::content::BodySizes;
 
 /// Duration of the race for one key in milliseconds.
 const RACE_MILLIS: u128 = 300;
@@ -14,23 +14,28 @@ fn key(race: u128) -> String {
     format!("c{race:08}")
 }
 
-pub(super) async fn step(hand: &mut Hand, node: usize) {
-    let race = hand.ground().clock.monotonic().0.as_millis() / RACE_MILLIS;
-    if hand.draw(100) < 70 {
+pub(super) async fn step(worker: &mut Worker, node: usize) {
+    let race = worker.ground().clock.monotonic().0.as_millis() / RACE_MILLIS;
+    if worker.draw(100) < 70 {
         let key = key(race);
-        hand.swap(Where { node, bucket: hand.bucket(), key: &key }, Sizes::Small, &(None, None))
+        worker
+            .swap(
+                Target { node, bucket: worker.bucket(), key: &key },
+                BodySizes::Small,
+                &(None, None),
+            )
             .await;
         return;
     }
-    let key = key(race.saturating_sub(u128::from(hand.draw(3))));
-    hand.get(Where { node, bucket: hand.bucket(), key: &key }, Sizes::Small, None).await;
+    let key = key(race.saturating_sub(u128::from(worker.draw(3))));
+    worker.get(Target { node, bucket: worker.bucket(), key: &key }, BodySizes::Small, None).await;
 }
 
 /// Lists and reads all created objects.
-pub(super) async fn read_all(hand: &mut Hand, node: usize) {
-    let shown =
-        hand.list(Where { node, bucket: hand.bucket(), key: "c" }).await.unwrap_or_default();
-    for key in &shown {
-        hand.get(Where { node, bucket: hand.bucket(), key }, Sizes::Small, None).await;
+pub(super) async fn read_all(worker: &mut Worker, node: usize) {
+    let keys =
+        worker.list(Target { node, bucket: worker.bucket(), key: "c" }).await.unwrap_or_default();
+    for key in &keys {
+        worker.get(Target { node, bucket: worker.bucket(), key }, BodySizes::Small, None).await;
     }
 }

@@ -1,41 +1,41 @@
 //! The list workload. Clients write objects under new keys, delete a few of them, and list the
 //! bucket.
 
-use super::hand::{Hand, Where};
-use crate::content::Sizes;
+use super::worker::{Target, Worker};
+use crate::content::BodySizes;
 
 /// Number of key prefixes. Each listing covers one prefix, because full listings would keep
 /// growing.
 const SLICES: u64 = 16;
 
-pub(super) async fn step(hand: &mut Hand, node: usize) {
-    let slice = hand.draw(SLICES);
-    if hand.draw(100) < 35 {
+pub(super) async fn step(worker: &mut Worker, node: usize) {
+    let slice = worker.draw(SLICES);
+    if worker.draw(100) < 35 {
         let prefix = format!("l{slice:02}/");
-        let at = Where { node, bucket: hand.bucket(), key: &prefix };
-        let shown = hand.list(at).await.unwrap_or_default();
-        let place = usize::try_from(hand.draw(shown.len() as u64)).unwrap_or_default();
-        if let Some(key) = shown.get(place) {
-            hand.get(Where { key, ..at }, Sizes::Small, None).await;
+        let at = Target { node, bucket: worker.bucket(), key: &prefix };
+        let keys = worker.list(at).await.unwrap_or_default();
+        let index = usize::try_from(worker.draw(keys.len() as u64)).unwrap_or_default();
+        if let Some(key) = keys.get(index) {
+            worker.get(Target { key, ..at }, BodySizes::Small, None).await;
         }
         return;
     }
-    let key = format!("l{slice:02}/{:06}", hand.draw(1_000_000));
-    let at = Where { node, bucket: hand.bucket(), key: &key };
-    hand.put(at, Sizes::Small).await;
-    if hand.draw(5) == 0 {
-        hand.delete(at).await;
+    let key = format!("l{slice:02}/{:06}", worker.draw(1_000_000));
+    let at = Target { node, bucket: worker.bucket(), key: &key };
+    worker.put(at, BodySizes::Small).await;
+    if worker.draw(5) == 0 {
+        worker.delete(at).await;
     }
 }
 
 /// Lists the whole bucket through `node` and reads this node's share of the objects.
-pub(super) async fn read_all(hand: &mut Hand, node: usize) {
-    let at = Where { node, bucket: hand.bucket(), key: "" };
-    let shown = hand.list(at).await.unwrap_or_default();
-    let nodes = hand.ground().nodes();
-    let place = nodes.iter().position(|other| *other == node).unwrap_or_default();
-    let own = shown.iter().filter(|key| key.starts_with('l'));
-    for key in own.skip(place).step_by(nodes.len()) {
-        hand.get(Where { key, ..at }, Sizes::Small, None).await;
+pub(super) async fn read_all(worker: &mut Worker, node: usize) {
+    let at = Target { node, bucket: worker.bucket(), key: "" };
+    let keys = worker.list(at).await.unwrap_or_default();
+    let nodes = worker.ground().nodes();
+    let index = nodes.iter().position(|other| *other == node).unwrap_or_default();
+    let own = keys.iter().filter(|key| key.starts_with('l'));
+    for key in own.skip(index).step_by(nodes.len()) {
+        worker.get(Target { key, ..at }, BodySizes::Small, None).await;
     }
 }

@@ -1,19 +1,19 @@
 //! Workloads: the operations that clients perform during a run, and their final reads.
 
 mod buckets;
+mod cas_registers;
+mod context;
 mod counters;
 mod creators;
-mod ground;
-mod hand;
-mod keepsakes;
 mod kv_registers;
 mod lists;
 mod registers;
 mod sets;
 mod siblings;
-mod swaps;
 mod uploads;
 mod versions;
+mod worker;
+mod write_once;
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,8 +23,8 @@ use std::time::Duration;
 use anyhow::bail;
 use futures_util::future::join_all;
 
-pub use ground::{Ground, Tally};
-pub use hand::{Ended, Hand, KvRead, Where};
+pub use context::{RequestCounts, WorkloadContext};
+pub use worker::{Completion, KvRead, Target, Worker};
 
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ const NAMES: [(Workload, &str); 12] = [
 
 /// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
 /// suite runs all applicable checkers.
-const OTHER_NAMES: [(Workload, &str); 4] = [
+const ALIASES: [(Workload, &str); 4] = [
     (Workload::Register, "reg1"),
     (Workload::Register, "reg2"),
     (Workload::Set, "set1"),
@@ -118,7 +118,7 @@ impl Workload {
 
     /// Returns the level that reads all replicas, or `None` for a `strong` bucket, which uses
     /// Paxos.
-    fn of_all_replicas(self) -> Option<&'static str> {
+    fn all_replicas_level(self) -> Option<&'static str> {
         (self.level() != "strong").then_some("all")
     }
 
@@ -133,74 +133,74 @@ impl Workload {
 
     /// Returns whether the workload also stores write-once objects. This requires a register
     /// history.
-    const fn has_keepsakes(self) -> bool {
+    const fn has_write_once_objects(self) -> bool {
         !matches!(self, Self::Set | Self::Siblings | Self::Counter | Self::Versions)
     }
 
     /// Writes the initial data before any fault starts.
-    pub async fn prepare(self, ground: &Arc<Ground>, seed: u64) {
-        if self.has_keepsakes() {
-            keepsakes::write_first(ground, seed).await;
+    pub async fn prepare(self, context: &Arc<WorkloadContext>, seed: u64) {
+        if self.has_write_once_objects() {
+            write_once::write_initial(context, seed).await;
         }
     }
 
     /// Runs one client until the workload is stopped.
-    pub async fn work(self, mut hand: Hand) {
-        while !hand.ground().is_stopping() {
-            let nodes = hand.ground().nodes();
-            let Some(node) = hand.pick(&nodes) else {
+    pub async fn work(self, mut worker: Worker) {
+        while !worker.ground().is_stopping() {
+            let nodes = worker.ground().nodes();
+            let Some(node) = worker.pick(&nodes) else {
                 // No node is currently a valid target.
-                hand.rest(PAUSE).await;
+                worker.rest(PAUSE).await;
                 continue;
             };
-            if self.has_keepsakes() && hand.draw(40) == 0 {
-                keepsakes::write_one(&mut hand, node).await;
+            if self.has_write_once_objects() && worker.draw(40) == 0 {
+                write_once::write_one(&mut worker, node).await;
             }
             match self {
-                Self::Register => registers::step(&mut hand, node, 0).await,
-                Self::DeleteRecreate => registers::step(&mut hand, node, 25).await,
-                Self::CasRegister => swaps::step(&mut hand, node).await,
-                Self::Creators => creators::step(&mut hand, node).await,
-                Self::Counter => hand.step_of_counters(node).await,
-                Self::Lww => registers::step(&mut hand, node, 5).await,
-                Self::List => lists::step(&mut hand, node).await,
-                Self::Set => hand.step_of_set(node).await,
-                Self::Multipart => hand.step_of_uploads(node).await,
-                Self::Siblings => siblings::step(&mut hand, node).await,
-                Self::KvRegister => kv_registers::step(&mut hand, node).await,
-                Self::Versions => versions::step(&mut hand, node).await,
+                Self::Register => registers::step(&mut worker, node, 0).await,
+                Self::DeleteRecreate => registers::step(&mut worker, node, 25).await,
+                Self::CasRegister => cas_registers::step(&mut worker, node).await,
+                Self::Creators => creators::step(&mut worker, node).await,
+                Self::Counter => worker.counter_step(node).await,
+                Self::Lww => registers::step(&mut worker, node, 5).await,
+                Self::List => lists::step(&mut worker, node).await,
+                Self::Set => worker.set_step(node).await,
+                Self::Multipart => worker.multipart_step(node).await,
+                Self::Siblings => siblings::step(&mut worker, node).await,
+                Self::KvRegister => kv_registers::step(&mut worker, node).await,
+                Self::Versions => versions::step(&mut worker, node).await,
             }
-            hand.rest(PAUSE).await;
+            worker.rest(PAUSE).await;
         }
     }
 
     /// Performs the final reads through every node, after faults have ended and replicas have
     /// converged.
-    pub async fn read_finally(self, ground: &Arc<Ground>, seed: u64) {
-        let readers = ground.nodes().into_iter().map(|node| async move {
-            let mut hand = ground.hand(seed);
-            self.read_all(&mut hand, node).await;
-            if self.has_keepsakes() {
-                keepsakes::read_all(&mut hand, node, self.of_all_replicas()).await;
+    pub async fn read_finally(self, context: &Arc<WorkloadContext>, seed: u64) {
+        let readers = context.nodes().into_iter().map(|node| async move {
+            let mut worker = context.hand(seed);
+            self.read_all(&mut worker, node).await;
+            if self.has_write_once_objects() {
+                write_once::read_all(&mut worker, node, self.all_replicas_level()).await;
             }
         });
         join_all(readers).await;
     }
 
-    async fn read_all(self, hand: &mut Hand, node: usize) {
+    async fn read_all(self, worker: &mut Worker, node: usize) {
         match self {
             Self::Register | Self::DeleteRecreate | Self::Lww => {
-                registers::read_all(hand, node).await;
+                registers::read_all(worker, node).await;
             }
-            Self::CasRegister => swaps::read_all(hand, node).await,
-            Self::Creators => creators::read_all(hand, node).await,
-            Self::Counter => hand.read_counters(node).await,
-            Self::List => lists::read_all(hand, node).await,
-            Self::Set => hand.read_set(node).await,
-            Self::Multipart => hand.read_uploads(node).await,
-            Self::Siblings => siblings::read_all(hand, node).await,
-            Self::KvRegister => kv_registers::read_all(hand, node).await,
-            Self::Versions => versions::read_all(hand, node).await,
+            Self::CasRegister => cas_registers::read_all(worker, node).await,
+            Self::Creators => creators::read_all(worker, node).await,
+            Self::Counter => worker.read_counters(node).await,
+            Self::List => lists::read_all(worker, node).await,
+            Self::Set => worker.read_set(node).await,
+            Self::Multipart => worker.read_uploads(node).await,
+            Self::Siblings => siblings::read_all(worker, node).await,
+            Self::KvRegister => kv_registers::read_all(worker, node).await,
+            Self::Versions => versions::read_all(worker, node).await,
         }
     }
 }
@@ -216,7 +216,7 @@ impl FromStr for Workload {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
-        match NAMES.iter().chain(&OTHER_NAMES).find(|(_, name)| *name == text) {
+        match NAMES.iter().chain(&ALIASES).find(|(_, name)| *name == text) {
             Some((workload, _)) => Ok(*workload),
             None => {
                 let known: Vec<&str> = NAMES.iter().map(|(_, name)| *name).collect();
@@ -231,7 +231,7 @@ mod tests {
     use super::Workload;
 
     #[test]
-    fn a_workload_is_read_as_it_is_written_and_by_its_other_names() {
+    fn workload_names_and_aliases_are_parsed() {
         for workload in Workload::all() {
             assert_eq!(workload.to_string().parse::<Workload>().unwrap(), workload);
         }

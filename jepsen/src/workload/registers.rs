@@ -3,42 +3,42 @@
 //! An indeterminate delete may take effect at any later time, so it would mask every later loss of
 //! its key. Clients therefore switch to a new key after such a delete.
 
-use super::hand::{Ended, Hand, Where};
-use crate::content::Sizes;
+use super::worker::{Completion, Target, Worker};
+use crate::content::BodySizes;
 
 /// The number of keys is small so that writes are frequent and concurrent.
 const KEYS: u64 = 8;
 
-fn key(number: u64, life: u64) -> String {
-    format!("r{number}-{life}")
+fn key(number: u64, generation: u64) -> String {
+    format!("r{number}-{generation}")
 }
 
 /// Performs one operation. `deletions` is the percentage of deletes.
-pub(super) async fn step(hand: &mut Hand, node: usize, deletions: u64) {
-    let number = hand.draw(KEYS);
-    let life = hand.ground().life(number);
-    let key = key(number, life);
-    let at = Where { node, bucket: hand.bucket(), key: &key };
-    let draw = hand.draw(100);
-    if draw < 50 {
-        hand.get(at, Sizes::Mixed, None).await;
-    } else if draw < 50 + deletions {
-        if hand.delete(at).await == Ended::Info {
-            hand.ground().give_up(number, life);
+pub(super) async fn step(worker: &mut Worker, node: usize, deletions: u64) {
+    let number = worker.draw(KEYS);
+    let generation = worker.ground().generation(number);
+    let key = key(number, generation);
+    let at = Target { node, bucket: worker.bucket(), key: &key };
+    let roll = worker.draw(100);
+    if roll < 50 {
+        worker.get(at, BodySizes::Mixed, None).await;
+    } else if roll < 50 + deletions {
+        if worker.delete(at).await == Completion::Info {
+            worker.ground().retire_generation(number, generation);
         }
     } else {
-        hand.put(at, Sizes::Mixed).await;
+        worker.put(at, BodySizes::Mixed).await;
     }
 }
 
-pub(super) async fn read_all(hand: &mut Hand, node: usize) {
+pub(super) async fn read_all(worker: &mut Worker, node: usize) {
     for number in 0..KEYS {
-        for life in 0..=hand.ground().life(number) {
-            let key = key(number, life);
-            let at = Where { node, bucket: hand.bucket(), key: &key };
+        for generation in 0..=worker.ground().generation(number) {
+            let key = key(number, generation);
+            let at = Target { node, bucket: worker.bucket(), key: &key };
             // Read at the bucket's level, and then from all replicas.
-            hand.get(at, Sizes::Mixed, None).await;
-            hand.get(at, Sizes::Mixed, Some("all")).await;
+            worker.get(at, BodySizes::Mixed, None).await;
+            worker.get(at, BodySizes::Mixed, Some("all")).await;
         }
     }
 }
@@ -55,31 +55,31 @@ mod tests {
     use super::{KEYS, step};
     use crate::client::Client;
     use crate::history::History;
-    use crate::place::Place;
-    use crate::workload::Ground;
+    use crate::node_location::NodeLocation;
+    use crate::workload::WorkloadContext;
 
     #[tokio::test]
-    async fn a_key_whose_deletion_is_in_doubt_is_left_for_a_new_one() {
+    async fn key_is_retired_after_an_indeterminate_delete() {
         // This listener accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut places = Place::on_loopback(Path::new("/nowhere"), 1).unwrap();
-        places[0].s3 = silent.local_addr().unwrap();
+        let mut locations = NodeLocation::on_loopback(Path::new("/nowhere"), 1).unwrap();
+        locations[0].s3 = silent.local_addr().unwrap();
         let clock = Arc::new(OsClock::new());
         let client = Client::nobody(Arc::clone(&clock), Duration::from_millis(20)).unwrap();
         let history = History::new(Arc::clone(&clock), Box::new(std::io::sink()));
-        let ground = Ground::new(client, clock, places, history);
-        let mut hand = ground.hand(7);
+        let context = WorkloadContext::new(client, clock, locations, history);
+        let mut worker = context.hand(7);
 
         for _ in 0..40 {
-            step(&mut hand, 1, 50).await;
+            step(&mut worker, 1, 50).await;
         }
 
-        let given_up: u64 = (0..KEYS).map(|number| ground.life(number)).sum();
-        assert!((5..=40).contains(&given_up), "{given_up}");
+        let retired: u64 = (0..KEYS).map(|number| context.generation(number)).sum();
+        assert!((5..=40).contains(&retired), "{retired}");
         // Two clients may retire the same generation.
-        let life = ground.life(0);
-        ground.give_up(0, life);
-        ground.give_up(0, life);
-        assert_eq!(ground.life(0), life + 1);
+        let generation = context.generation(0);
+        context.retire_generation(0, generation);
+        context.retire_generation(0, generation);
+        assert_eq!(context.generation(0), generation + 1);
     }
 }

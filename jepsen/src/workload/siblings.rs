@@ -1,41 +1,41 @@
 //! The siblings workload. Clients perform read-modify-writes, blind writes, and deletes with a
 //! context.
 
-use super::hand::{Hand, Where};
+use super::worker::{Target, Worker};
 
 const KEYS: u64 = 8;
 
 /// A writer that reads this many siblings merges them. The store rejects more than 16.
-const MANY: usize = 6;
+const MERGE_THRESHOLD: usize = 6;
 
 fn key(number: u64) -> String {
     format!("s{number}")
 }
 
-pub(super) async fn step(hand: &mut Hand, node: usize) {
-    let key = key(hand.draw(KEYS));
-    let at = Where { node, bucket: hand.bucket(), key: &key };
-    let Some(read) = hand.kv_get(at, None).await else { return };
-    let draw = hand.draw(100);
+pub(super) async fn step(worker: &mut Worker, node: usize) {
+    let key = key(worker.draw(KEYS));
+    let at = Target { node, bucket: worker.bucket(), key: &key };
+    let Some(read) = worker.kv_get(at, None).await else { return };
+    let roll = worker.draw(100);
     match read.context {
-        Some(context) if draw < 15 => {
-            hand.kv_delete(at, Some(&context)).await;
+        Some(context) if roll < 15 => {
+            worker.kv_delete(at, Some(&context)).await;
         }
-        Some(context) if draw < 75 || read.numbers.len() >= MANY => {
-            hand.kv_put(at, Some(&context)).await;
+        Some(context) if roll < 75 || read.numbers.len() >= MERGE_THRESHOLD => {
+            worker.kv_put(at, Some(&context)).await;
         }
-        _ if draw < 90 => {
-            hand.kv_put(at, None).await;
+        _ if roll < 90 => {
+            worker.kv_put(at, None).await;
         }
         _ => {}
     }
 }
 
-pub(super) async fn read_all(hand: &mut Hand, node: usize) {
+pub(super) async fn read_all(worker: &mut Worker, node: usize) {
     for number in 0..KEYS {
         let key = key(number);
-        let at = Where { node, bucket: hand.bucket(), key: &key };
-        hand.kv_get(at, Some("eventual")).await;
-        hand.kv_get(at, Some("all")).await;
+        let at = Target { node, bucket: worker.bucket(), key: &key };
+        worker.kv_get(at, Some("eventual")).await;
+        worker.kv_get(at, Some("all")).await;
     }
 }

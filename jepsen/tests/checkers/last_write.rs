@@ -6,7 +6,7 @@ use quorate_jepsen::checker::last_write::check;
 use quorate_jepsen::history::{Entry, FINAL_READS};
 use serde_json::{Value, json};
 
-use super::model::{self, Draws, Load, Shape};
+use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation;
 use super::script::history;
 
@@ -30,7 +30,7 @@ fn in_the_end_every_node_returns_the_last_write() {
 }
 
 #[test]
-fn of_writes_closer_than_clocks_differ_either_may_win() {
+fn either_write_may_win_within_the_clock_skew() {
     let text = "1 write k 1\n1 ok\n1 write k 2\n1 ok\n3 read k\n3 ok 1";
 
     assert_eq!(finding(text), Finding::Holds);
@@ -38,7 +38,7 @@ fn of_writes_closer_than_clocks_differ_either_may_win() {
 }
 
 #[test]
-fn where_stamps_are_told_the_greatest_wins_whatever_the_order() {
+fn greatest_recorded_timestamp_wins() {
     let writes = "1 write k 1\n1 ok ts=90.0-a\n+50 1 write k 2\n1 ok ts=9.7-b\n";
 
     assert_eq!(finding(&format!("{writes} 3 read k\n3 ok 1")), Finding::Holds);
@@ -53,7 +53,7 @@ fn reads_before_the_end_may_lag() {
 }
 
 #[test]
-fn a_key_may_change_to_an_unknown_write_in_the_end_and_not_back() {
+fn final_value_may_change_to_an_indeterminate_write_but_not_back() {
     let text = format!(
         "2 write k 9\n2 info\n1 write k 1\n1 ok\n{MARK} 3 read k\n3 ok 1\n3 read k\n3 ok 9\n"
     );
@@ -63,7 +63,7 @@ fn a_key_may_change_to_an_unknown_write_in_the_end_and_not_back() {
 }
 
 #[test]
-fn a_deleted_key_stays_so_and_an_unwritten_one_is_absent() {
+fn deleted_and_unwritten_keys_are_absent() {
     let text = "1 write k 1\n1 ok\n+50 1 delete k\n1 ok\n3 read k\n3 ok ";
 
     assert_eq!(finding(&format!("{text} null")), Finding::Holds);
@@ -73,14 +73,14 @@ fn a_deleted_key_stays_so_and_an_unwritten_one_is_absent() {
 }
 
 #[test]
-fn a_written_key_that_nobody_reads_in_the_end_is_no_success() {
+fn key_without_a_final_read_is_inconclusive() {
     assert_eq!(finding("3 read k\n3 ok null\n1 write k 1\n1 ok"), Finding::Unknown);
 }
 
 #[test]
 fn histories_of_single_replicas_converge() {
     for seed in 0..300 {
-        let entries = model::history(&Shape::sloppy(Load::Register), seed);
+        let entries = model::history(&ModelConfig::sloppy(Load::Register), seed);
 
         let verdict = check(&entries, Duration::ZERO).unwrap();
 
@@ -89,20 +89,20 @@ fn histories_of_single_replicas_converge() {
 }
 
 /// Picks a key and returns it with the lines of its final reads and the value that they returned.
-fn finals(entries: &[Entry], draws: &mut Draws) -> Option<(Option<String>, Vec<u64>, Value)> {
+fn finals(entries: &[Entry], rng: &mut Rng) -> Option<(Option<String>, Vec<u64>, Value)> {
     let mark = entries.iter().find(|entry| entry.f == FINAL_READS)?.index;
     let calls = calls(entries).unwrap();
     let reads = mutation::reads(&calls);
     let finals: Vec<_> = reads.iter().filter(|read| read.begins() > mark).collect();
-    let key = draws.pick(&finals)?.key();
+    let key = rng.pick(&finals)?.key();
     let same: Vec<_> = finals.iter().filter(|read| read.key() == key).collect();
-    let places = same.iter().map(|read| mutation::end_line(read)).collect();
-    Some((key.map(str::to_owned), places, same[0].value().clone()))
+    let lines = same.iter().map(|read| mutation::end_line(read)).collect();
+    Some((key.map(str::to_owned), lines, same[0].value().clone()))
 }
 
 /// Makes all final reads of a key return a write that was overwritten by a much later write.
-fn beaten(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let (key, places, _) = finals(entries, draws)?;
+fn overwritten(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let (key, lines, _) = finals(entries, rng)?;
     let calls = calls(entries).unwrap();
     let writes: Vec<_> = calls
         .iter()
@@ -113,38 +113,38 @@ fn beaten(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
         writes.iter().any(|new| new.begin.time > ended)
     };
     let old: Vec<_> = writes.iter().filter(by_far).collect();
-    let value = draws.pick(&old)?.begin.value.clone();
+    let value = rng.pick(&old)?.begin.value.clone();
     let changed =
-        |entries: Vec<Entry>, line: &u64| mutation::answered(&entries, *line, value.clone());
-    Some(places.iter().fold(entries.to_vec(), changed))
+        |entries: Vec<Entry>, line: &u64| mutation::with_value_at(&entries, *line, value.clone());
+    Some(lines.iter().fold(entries.to_vec(), changed))
 }
 
 /// Makes one node return a different acknowledged write from the other nodes.
-fn diverged(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let (key, places, seen) = finals(entries, draws)?;
+fn diverged(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let (key, lines, seen) = finals(entries, rng)?;
     let calls = calls(entries).unwrap();
     let other: Vec<_> = calls
         .iter()
         .filter(|call| call.f() == "write" && call.is_ok() && call.key() == key.as_deref())
         .filter(|call| call.begin.value != seen)
         .collect();
-    let value = draws.pick(&other)?.begin.value.clone();
-    Some(mutation::answered(entries, *draws.pick(&places)?, value))
+    let value = rng.pick(&other)?.begin.value.clone();
+    Some(mutation::with_value_at(entries, *rng.pick(&lines)?, value))
 }
 
-fn invented(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let (_, places, _) = finals(entries, draws)?;
-    Some(mutation::answered(entries, *draws.pick(&places)?, json!(1_000_000)))
+fn invented(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let (_, lines, _) = finals(entries, rng)?;
+    Some(mutation::with_value_at(entries, *rng.pick(&lines)?, json!(1_000_000)))
 }
 
 #[test]
-fn every_beaten_diverged_and_invented_end_is_found() {
+fn overwritten_diverged_and_unwritten_final_values_are_found() {
     for (name, mutate) in [
-        ("an overwritten write wins", beaten as mutation::Mutation),
+        ("an overwritten write wins", overwritten as mutation::Mutation),
         ("replicas diverged", diverged),
         ("invented content", invented),
     ] {
-        mutation::assert_found(name, &Shape::sloppy(Load::Register), mutate, |entries| {
+        mutation::assert_found(name, &ModelConfig::sloppy(Load::Register), mutate, |entries| {
             check(entries, SKEW).unwrap().finding
         });
     }

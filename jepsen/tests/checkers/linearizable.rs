@@ -1,12 +1,12 @@
 use quorate_jepsen::checker::linearizable::{check, operations_of};
 use quorate_jepsen::checker::register::Action;
-use quorate_jepsen::checker::search::{Found, Operation, first_without, search};
-use quorate_jepsen::checker::witness::shorten;
+use quorate_jepsen::checker::search::{Operation, SearchOutcome, first_violation, search};
+use quorate_jepsen::checker::witness::minimize;
 use quorate_jepsen::checker::{Finding, call};
 use quorate_jepsen::history::Entry;
 
-use super::brute::is_linearizable;
-use super::model::{self, Draws, Load, Shape};
+use super::brute_force::is_linearizable;
+use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation;
 use super::script::history;
 
@@ -25,7 +25,7 @@ fn two_writes_at_once_may_be_read_in_either_order_and_not_in_both() {
 }
 
 #[test]
-fn a_write_under_way_may_be_seen_and_then_not_unseen() {
+fn observed_in_flight_write_stays_visible() {
     let seen = "1 write k 1\n2 read k\n2 ok 1\n3 read k\n";
 
     assert_eq!(finding(&format!("{seen} 3 ok 1\n1 ok")), Finding::Holds);
@@ -41,12 +41,12 @@ fn an_unknown_write_may_take_effect_at_any_later_time_and_only_once() {
 }
 
 #[test]
-fn what_certainly_failed_is_never_seen() {
+fn failed_write_is_never_visible() {
     assert_eq!(finding("1 write k 1\n1 fail\n2 read k\n2 ok 1"), Finding::Violated);
 }
 
 #[test]
-fn a_missed_condition_is_an_observation_and_a_refusal_is_none() {
+fn failed_precondition_is_an_observation_but_a_rejection_is_not() {
     let text = "1 write k 1\n1 ok\n2 cas k [1,2]\n";
 
     assert_eq!(finding(&format!("{text} 2 fail error=condition")), Finding::Violated);
@@ -69,7 +69,7 @@ fn of_two_swaps_of_one_content_one_must_fail() {
 }
 
 #[test]
-fn a_deletion_with_a_condition_finds_what_it_names_or_nothing() {
+fn conditional_delete_matches_its_value_or_an_absent_key() {
     let text = "1 write k 1\n1 ok\n2 cas k [1,null]\n3 cas k [1,null]\n2 ok\n3 ok\n";
 
     assert_eq!(finding(&format!("{text} 4 read k\n4 ok null")), Finding::Holds);
@@ -85,7 +85,7 @@ fn a_deletion_with_a_condition_finds_what_it_names_or_nothing() {
 }
 
 #[test]
-fn keys_are_registers_of_their_own() {
+fn keys_are_independent_registers() {
     let text = "1 write a 1\n1 ok\n1 write b 2\n1 ok\n2 read a\n2 ok 1\n2 read b\n2 ok null";
     let verdict = check(&history(text)).unwrap();
 
@@ -95,7 +95,7 @@ fn keys_are_registers_of_their_own() {
 }
 
 #[test]
-fn a_stale_read_among_many_calls_is_shown_by_three() {
+fn stale_read_has_a_three_call_witness() {
     let mut text = String::new();
     for number in 1..=40 {
         text += &format!("1 write k {number}\n1 ok\n2 read k\n2 ok {number}\n");
@@ -105,24 +105,24 @@ fn a_stale_read_among_many_calls_is_shown_by_three() {
     let verdict = check(&history(&text)).unwrap();
 
     let witness = &verdict.violations[0].witness;
-    let told: Vec<(&str, &str)> =
+    let entries_seen: Vec<(&str, &str)> =
         witness.iter().map(|entry| (entry.process.as_str(), entry.f.as_str())).collect();
-    assert_eq!(told.len(), 6, "{witness:?}");
-    assert_eq!(told[4..], [("3", "read"), ("3", "read")]);
+    assert_eq!(entries_seen.len(), 6, "{witness:?}");
+    assert_eq!(entries_seen[4..], [("3", "read"), ("3", "read")]);
     assert!(verdict.violations[0].what.contains("a read that returned write 7"), "{verdict:?}");
 }
 
 #[test]
-fn nothing_to_check_is_no_success() {
+fn empty_history_is_inconclusive() {
     assert_eq!(check(&[]).unwrap().finding, Finding::Unknown);
 }
 
 #[test]
-fn what_is_no_history_is_refused() {
+fn malformed_history_is_rejected() {
     let twice = "1 read k\n1 ok null";
     let entries = history(twice);
     let lines = |picked: &[usize]| -> Vec<Entry> {
-        picked.iter().map(|place| entries[*place].clone()).collect()
+        picked.iter().map(|index| entries[*index].clone()).collect()
     };
 
     assert!(check(&lines(&[1])).unwrap_err().to_string().contains("without an invocation"));
@@ -132,38 +132,38 @@ fn what_is_no_history_is_refused() {
 
 /// Generates a few random operations. The small value range yields both linearizable and
 /// non-linearizable histories.
-fn few(draws: &mut Draws) -> Vec<Operation> {
-    let count = 2 + draws.below(6);
+fn random_operations(rng: &mut Rng) -> Vec<Operation> {
+    let count = 2 + rng.below(6);
     let mut lines: Vec<u64> = (0..2 * count as u64).collect();
-    for place in (1..lines.len()).rev() {
-        lines.swap(place, draws.below(place + 1));
+    for index in (1..lines.len()).rev() {
+        lines.swap(index, rng.below(index + 1));
     }
     let contents = [None, Some(1), Some(2), Some(3)];
     let mut operations: Vec<Operation> = lines
         .chunks(2)
         .map(|pair| {
-            let mut content = || contents[draws.below(contents.len())];
+            let mut content = || contents[rng.below(contents.len())];
             let (one, other) = (content(), content());
-            let action = match draws.below(12) {
+            let action = match rng.below(12) {
                 0..4 => Action::Read(one),
                 4..7 => Action::Write(one),
                 7..9 => Action::Swap(one, other),
                 9 => Action::Unlike(one),
                 _ => Action::Remove(one),
             };
-            let certain = action.written().is_none() || !draws.chance(20);
+            let certain = action.written().is_none() || !rng.chance(20);
             let ends = if certain { pair[0].max(pair[1]) } else { u64::MAX };
             Operation { begins: pair[0].min(pair[1]), ends, action }
         })
         .collect();
     // Short operations constrain the order more than operations of random length.
-    if draws.chance(50) {
+    if rng.chance(50) {
         let mut line = 0;
         for operation in &mut operations {
             operation.begins = line;
-            line += 2 + 2 * draws.below(6) as u64;
+            line += 2 + 2 * rng.below(6) as u64;
             // Completions are odd and invocations are even, so they never share a line.
-            let ends = operation.begins + 1 + 2 * draws.below(12) as u64;
+            let ends = operation.begins + 1 + 2 * rng.below(12) as u64;
             operation.ends = if operation.is_certain() { ends } else { u64::MAX };
         }
     }
@@ -172,30 +172,30 @@ fn few(draws: &mut Draws) -> Vec<Operation> {
 }
 
 #[test]
-fn the_search_judges_as_one_that_tries_every_order() {
+fn search_agrees_with_brute_force() {
     let (mut explained, mut not) = (0, 0);
     for seed in 0..8_000 {
-        let operations = few(&mut Draws::new(seed));
+        let operations = random_operations(&mut Rng::new(seed));
 
         let searched = search(&operations, 1_000_000).found;
 
         let expected = is_linearizable(&operations);
-        assert_eq!(searched == Found::Order, expected, "seed {seed}: {operations:?}");
+        assert_eq!(searched == SearchOutcome::Order, expected, "seed {seed}: {operations:?}");
         *(if expected { &mut explained } else { &mut not }) += 1;
     }
     assert!(explained > 1_500 && not > 1_500, "{explained} {not}");
 }
 
 #[test]
-fn the_first_answer_without_an_order_is_named() {
+fn first_non_linearizable_completion_is_identified() {
     let mut checked = 0;
     for seed in 0..4_000 {
-        let operations = few(&mut Draws::new(seed));
-        if search(&operations, 1_000_000).found != Found::None {
+        let operations = random_operations(&mut Rng::new(seed));
+        if search(&operations, 1_000_000).found != SearchOutcome::None {
             continue;
         }
 
-        let line = first_without(&operations, 1_000_000);
+        let line = first_violation(&operations, 1_000_000);
 
         let until = |line: u64| -> Vec<Operation> {
             operations.iter().filter_map(|one| one.known_at(line)).collect()
@@ -208,34 +208,34 @@ fn the_first_answer_without_an_order_is_named() {
 }
 
 #[test]
-fn a_witness_has_no_order_either_and_nothing_that_could_be_left_out() {
+fn witness_is_non_linearizable_and_minimal() {
     let mut lengths = 0;
     for seed in 0..4_000 {
-        let operations = few(&mut Draws::new(seed));
-        if search(&operations, 1_000_000).found != Found::None {
+        let operations = random_operations(&mut Rng::new(seed));
+        if search(&operations, 1_000_000).found != SearchOutcome::None {
             continue;
         }
 
-        let line = first_without(&operations, 1_000_000);
-        let kept = shorten(&operations, line, 1_000_000);
+        let line = first_violation(&operations, 1_000_000);
+        let witness = minimize(&operations, line, 1_000_000);
 
-        let kept: Vec<Operation> = kept.into_iter().map(|(_, operation)| operation).collect();
-        assert!(!is_linearizable(&kept), "seed {seed}: {kept:?} of {operations:?}");
-        for place in (0..kept.len()).filter(|place| kept[*place].action.written().is_none()) {
-            let mut fewer = kept.clone();
-            fewer.remove(place);
-            assert!(is_linearizable(&fewer), "seed {seed}: {kept:?}");
+        let witness: Vec<Operation> = witness.into_iter().map(|(_, operation)| operation).collect();
+        assert!(!is_linearizable(&witness), "seed {seed}: {witness:?} of {operations:?}");
+        for index in (0..witness.len()).filter(|index| witness[*index].action.written().is_none()) {
+            let mut fewer = witness.clone();
+            fewer.remove(index);
+            assert!(is_linearizable(&fewer), "seed {seed}: {witness:?}");
         }
-        lengths += operations.len() - kept.len();
+        lengths += operations.len() - witness.len();
     }
     assert!(lengths > 1_000, "too few operations were removed: {lengths}");
 }
 
 #[test]
-fn histories_of_one_copy_are_linearizable() {
+fn single_replica_histories_are_linearizable() {
     for load in [Load::Register, Load::Cas] {
         for seed in 0..150 {
-            let entries = model::history(&Shape::atomic(load), seed);
+            let entries = model::history(&ModelConfig::atomic(load), seed);
 
             let verdict = check(&entries).unwrap();
 
@@ -250,20 +250,20 @@ fn every_stale_lost_and_invented_read_is_found() {
         ("stale read", mutation::stale_read as mutation::Mutation),
         ("lost write", mutation::lost_write),
         ("invented content", mutation::invented_content),
-        ("visible failed write", mutation::denied_write_shows),
+        ("visible failed write", mutation::visible_failed_write),
         ("read inversion", mutation::inversion),
         ("impossible cas", mutation::impossible_cas),
     ] {
         let load = if name == "impossible cas" { Load::Cas } else { Load::Register };
-        mutation::assert_found(name, &Shape::atomic(load), mutate, |entries| {
+        mutation::assert_found(name, &ModelConfig::atomic(load), mutate, |entries| {
             check(entries).unwrap().finding
         });
     }
 }
 
 #[test]
-fn majorities_without_an_order_of_ballots_are_not_linearizable() {
-    let shape = Shape { keys: 1, calls: 300, ..Shape::majorities(Load::Register) };
+fn quorums_without_paxos_are_not_linearizable() {
+    let shape = ModelConfig { keys: 1, calls: 300, ..ModelConfig::majorities(Load::Register) };
     let violated =
         |seed: &u64| check(&model::history(&shape, *seed)).unwrap().finding == Finding::Violated;
     let violated = (0..100).filter(violated).count();
@@ -272,9 +272,9 @@ fn majorities_without_an_order_of_ballots_are_not_linearizable() {
 }
 
 #[test]
-fn a_long_history_takes_hardly_more_states_than_calls() {
+fn search_states_grow_linearly_with_calls() {
     for (keys, clients) in [(500, 20), (10, 20)] {
-        let shape = Shape { keys, clients, calls: 50_000, ..Shape::atomic(Load::Cas) };
+        let shape = ModelConfig { keys, clients, calls: 50_000, ..ModelConfig::atomic(Load::Cas) };
         let entries = model::history(&shape, 1);
         let calls = call::calls(&entries).unwrap();
         let (mut operations, mut states) = (0, 0);
@@ -284,7 +284,7 @@ fn a_long_history_takes_hardly_more_states_than_calls() {
             let (_, steps) = operations_of(&calls).unwrap();
             operations += steps.len();
             let searched = search(&steps, 5_000_000);
-            assert_eq!(searched.found, Found::Order);
+            assert_eq!(searched.found, SearchOutcome::Order);
             states += searched.states;
         }
 
@@ -294,11 +294,12 @@ fn a_long_history_takes_hardly_more_states_than_calls() {
 }
 
 #[test]
-fn a_search_that_takes_too_long_is_no_success() {
-    let entries = model::history(&Shape { keys: 1, ..Shape::atomic(Load::Register) }, 1);
+fn search_over_the_state_limit_is_inconclusive() {
+    let entries =
+        model::history(&ModelConfig { keys: 1, ..ModelConfig::atomic(Load::Register) }, 1);
     let calls = call::calls(&entries).unwrap();
     let (_, operations) = operations_of(&calls).unwrap();
 
-    assert_eq!(search(&operations, 5).found, Found::Unknown);
-    assert_eq!(search(&operations, 5_000).found, Found::Order);
+    assert_eq!(search(&operations, 5).found, SearchOutcome::Unknown);
+    assert_eq!(search(&operations, 5_000).found, SearchOutcome::Order);
 }

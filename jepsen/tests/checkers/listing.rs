@@ -1,16 +1,16 @@
 use quorate_jepsen::checker::Finding;
 use quorate_jepsen::checker::call::{Call, calls};
 use quorate_jepsen::checker::listing::check;
-use quorate_jepsen::checker::regular::Stale;
+use quorate_jepsen::checker::regular::StalePolicy;
 use quorate_jepsen::history::Entry;
 use serde_json::json;
 
-use super::model::{self, Draws, Load, Shape};
+use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation::{self, Mutation};
 use super::script::history;
 
 fn finding(text: &str) -> Finding {
-    check(&history(text), Stale::Violation).unwrap().finding
+    check(&history(text), StalePolicy::Violation).unwrap().finding
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_key_is_shown_once_and_in_order() {
 }
 
 #[test]
-fn a_key_that_is_deleted_meanwhile_may_show_or_not() {
+fn concurrently_deleted_key_is_optional() {
     let text = "1 write a 1\n1 ok\n2 list\n1 delete a\n1 ok\n2 ok ";
 
     assert_eq!(finding(&format!("{text} [\"a\"]")), Finding::Holds);
@@ -50,7 +50,7 @@ fn a_deleted_key_does_not_show_and_one_that_was_put_again_does() {
 }
 
 #[test]
-fn unknown_puts_and_deletes_may_show_or_hide_a_key_for_ever() {
+fn indeterminate_put_or_delete_makes_a_key_optional() {
     let put = "1 write a 1\n1 info\n2 delete a\n2 ok\n3 list\n3 ok ";
     let delete = "1 delete a\n1 info\n2 write a 1\n2 ok\n3 list\n3 ok ";
 
@@ -61,9 +61,9 @@ fn unknown_puts_and_deletes_may_show_or_hide_a_key_for_ever() {
 }
 
 #[test]
-fn a_key_that_was_never_put_or_certainly_not_does_not_show_at_any_level() {
+fn unwritten_key_is_a_violation_at_every_level() {
     for text in ["2 list\n2 ok [\"a\"]", "1 write a 1\n1 fail\n2 list\n2 ok [\"a\"]"] {
-        assert_eq!(check(&history(text), Stale::Counted).unwrap().finding, Finding::Violated);
+        assert_eq!(check(&history(text), StalePolicy::Counted).unwrap().finding, Finding::Violated);
     }
 }
 
@@ -71,7 +71,7 @@ fn a_key_that_was_never_put_or_certainly_not_does_not_show_at_any_level() {
 fn at_sloppy_levels_a_list_may_lag() {
     let text = "1 write a 1\n1 ok\n2 list\n2 ok []";
 
-    let verdict = check(&history(text), Stale::Counted).unwrap();
+    let verdict = check(&history(text), StalePolicy::Counted).unwrap();
 
     assert_eq!(verdict.finding, Finding::Holds);
     assert!(verdict.figures.contains(&("stale".to_owned(), "1".to_owned())));
@@ -80,9 +80,9 @@ fn at_sloppy_levels_a_list_may_lag() {
 #[test]
 fn histories_of_majorities_list_what_was_put() {
     for seed in 0..300 {
-        let entries = model::history(&Shape::majorities(Load::List), seed);
+        let entries = model::history(&ModelConfig::majorities(Load::List), seed);
 
-        let verdict = check(&entries, Stale::Violation).unwrap();
+        let verdict = check(&entries, StalePolicy::Violation).unwrap();
 
         assert_eq!(verdict.finding, Finding::Holds, "seed {seed}: {verdict:#?}");
     }
@@ -92,38 +92,38 @@ fn lists<'a>(calls: &[Call<'a>]) -> Vec<Call<'a>> {
     calls.iter().filter(|call| call.f() == "list" && call.is_ok()).copied().collect()
 }
 
-fn shown(list: &Call<'_>) -> Vec<String> {
+fn listed_keys(list: &Call<'_>) -> Vec<String> {
     serde_json::from_value(list.value().clone()).unwrap()
 }
 
 fn changed_list(
     entries: &[Entry],
-    draws: &mut Draws,
+    rng: &mut Rng,
     change: impl Fn(&mut Vec<String>),
 ) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut lists = lists(&calls);
-    lists.retain(|list| !shown(list).is_empty());
-    let list = draws.pick(&lists)?;
-    let mut names = shown(list);
+    lists.retain(|list| !listed_keys(list).is_empty());
+    let list = rng.pick(&lists)?;
+    let mut names = listed_keys(list);
     change(&mut names);
-    Some(mutation::answered(entries, mutation::end_line(list), json!(names)))
+    Some(mutation::with_value_at(entries, mutation::end_line(list), json!(names)))
 }
 
-fn doubled(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    changed_list(entries, draws, |names| names.insert(0, names[0].clone()))
+fn duplicated(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    changed_list(entries, rng, |names| names.insert(0, names[0].clone()))
 }
 
-fn invented(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    changed_list(entries, draws, |names| names.push("kz".to_owned()))
+fn invented(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    changed_list(entries, rng, |names| names.push("kz".to_owned()))
 }
 
 /// Removes a key from a listing although no delete can explain its absence.
-fn hidden(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
+fn hidden(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
-    let mut places = Vec::new();
+    let mut candidates = Vec::new();
     for list in lists(&calls) {
-        for name in shown(&list) {
+        for name in listed_keys(&list) {
             let of_key = |call: &&Call<'_>| call.key() == Some(name.as_str());
             let put = |call: &Call<'_>| call.f() == "write" && call.is_ok() && call.precedes(&list);
             let undone = |put: &Call<'_>| {
@@ -134,19 +134,19 @@ fn hidden(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
             };
             if calls.iter().filter(of_key).any(|call| put(call) && !undone(call)) {
                 let rest: Vec<String> =
-                    shown(&list).into_iter().filter(|other| *other != name).collect();
-                places.push((mutation::end_line(&list), rest));
+                    listed_keys(&list).into_iter().filter(|other| *other != name).collect();
+                candidates.push((mutation::end_line(&list), rest));
             }
         }
     }
-    let (line, rest) = draws.pick(&places)?;
-    Some(mutation::answered(entries, *line, json!(rest)))
+    let (line, rest) = rng.pick(&candidates)?;
+    Some(mutation::with_value_at(entries, *line, json!(rest)))
 }
 
 /// Adds a definitely deleted key to a listing.
-fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
+fn resurrected(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
-    let mut places = Vec::new();
+    let mut candidates = Vec::new();
     for list in lists(&calls) {
         for delete in calls.iter().filter(|call| call.f() == "delete" && call.is_ok()) {
             let before = |put: &Call<'_>| put.precedes(delete) || put.begins() > list.ends();
@@ -154,28 +154,28 @@ fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
                 .iter()
                 .filter(|call| call.f() == "write" && call.key() == delete.key() && call.may_be());
             if delete.precedes(&list) && puts.all(before) {
-                let mut names = shown(&list);
+                let mut names = listed_keys(&list);
                 names.push(delete.key()?.to_owned());
                 names.sort();
-                places.push((mutation::end_line(&list), names));
+                candidates.push((mutation::end_line(&list), names));
             }
         }
     }
-    let (line, names) = draws.pick(&places)?;
-    Some(mutation::answered(entries, *line, json!(names)))
+    let (line, names) = rng.pick(&candidates)?;
+    Some(mutation::with_value_at(entries, *line, json!(names)))
 }
 
 #[test]
 fn every_doubled_invented_hidden_and_resurrected_key_is_found() {
-    let shape = Shape { keys: 12, ..Shape::majorities(Load::List) };
+    let shape = ModelConfig { keys: 12, ..ModelConfig::majorities(Load::List) };
     for (name, mutate) in [
-        ("doubled", doubled as Mutation),
+        ("doubled", duplicated as Mutation),
         ("invented", invented),
         ("hidden", hidden),
         ("resurrected", resurrected),
     ] {
         mutation::assert_found(name, &shape, mutate, |entries| {
-            check(entries, Stale::Violation).unwrap().finding
+            check(entries, StalePolicy::Violation).unwrap().finding
         });
     }
 }

@@ -3,7 +3,7 @@
 //! histories, and a brute-force linearizability oracle.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
-mod brute;
+mod brute_force;
 mod last_write;
 mod linearizable;
 mod listing;

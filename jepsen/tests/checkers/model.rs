@@ -8,9 +8,9 @@ use quorate_jepsen::history::{CONDITION, Entry, FINAL_READS, Kind, NEMESIS, Oper
 use serde_json::{Value, json};
 
 /// A seeded random number generator.
-pub(crate) struct Draws(u64);
+pub(crate) struct Rng(u64);
 
-impl Draws {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(mix(seed))
     }
@@ -25,8 +25,8 @@ impl Draws {
     }
 
     pub(crate) fn pick<'t, T>(&mut self, from: &'t [T]) -> Option<&'t T> {
-        let place = self.below(from.len());
-        from.get(place)
+        let index = self.below(from.len());
+        from.get(index)
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) enum Load {
 }
 
 #[derive(Clone)]
-pub(crate) struct Shape {
+pub(crate) struct ModelConfig {
     pub(crate) load: Load,
     pub(crate) replicas: usize,
     /// Number of replicas that a read or write waits for.
@@ -63,7 +63,7 @@ pub(crate) struct Shape {
     pub(crate) level: &'static str,
 }
 
-impl Shape {
+impl ModelConfig {
     /// Configures one replica, which makes every history linearizable.
     pub(crate) fn atomic(load: Load) -> Self {
         Self {
@@ -90,14 +90,14 @@ impl Shape {
     }
 }
 
-type Stamp = (u64, usize);
+type Timestamp = (u64, usize);
 
 /// A replica's state for one key. Each workload uses different fields.
 #[derive(Clone, Default)]
 struct Row {
-    last: Option<(Stamp, Option<u64>)>,
-    values: BTreeMap<Stamp, Option<u64>>,
-    seen: BTreeSet<Stamp>,
+    last: Option<(Timestamp, Option<u64>)>,
+    values: BTreeMap<Timestamp, Option<u64>>,
+    seen: BTreeSet<Timestamp>,
     elements: BTreeSet<u64>,
     sum: i64,
 }
@@ -105,8 +105,9 @@ struct Row {
 impl Row {
     fn merge(&mut self, other: &Self) {
         self.last = self.last.max(other.last);
-        let stays =
-            |dot: &Stamp, there: &Self| there.values.contains_key(dot) || !there.seen.contains(dot);
+        let stays = |dot: &Timestamp, there: &Self| {
+            there.values.contains_key(dot) || !there.seen.contains(dot)
+        };
         let mut values = self.values.clone();
         values.retain(|dot, _| stays(dot, other));
         values.extend(other.values.iter().filter(|(dot, _)| stays(dot, self)));
@@ -127,7 +128,7 @@ enum Event {
         client: usize,
     },
     /// A write reaches its coordinator, which assigns a version.
-    Mint {
+    AssignVersion {
         call: usize,
     },
     /// A row reaches a replica, which acknowledges it.
@@ -138,7 +139,7 @@ enum Event {
         row: Row,
     },
     /// A replica is read.
-    Look {
+    ReadReplica {
         call: usize,
         replica: usize,
     },
@@ -148,49 +149,49 @@ enum Event {
     },
 }
 
-struct Running {
+struct PendingCall {
     client: usize,
     operation: Operation,
-    seen: BTreeSet<Stamp>,
-    heard: usize,
+    seen: BTreeSet<Timestamp>,
+    responses: usize,
     found: BTreeMap<String, Row>,
-    fate: Fate,
+    planned: PlannedOutcome,
     ended: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    Told,
+enum PlannedOutcome {
+    Acknowledged,
     Unknown,
-    Denied,
+    Rejected,
     /// The precondition is not met.
-    Missed,
+    PreconditionFailed,
 }
 
 struct World {
-    shape: Shape,
-    draws: Draws,
+    config: ModelConfig,
+    rng: Rng,
     replicas: Vec<BTreeMap<String, Row>>,
     queue: BTreeMap<(u64, u64), Event>,
     queued: u64,
     now: u64,
     entries: Vec<Entry>,
-    calls: Vec<Running>,
+    calls: Vec<PendingCall>,
     begun: usize,
     numbers: u64,
     processes: Vec<usize>,
-    contexts: BTreeMap<String, BTreeSet<Stamp>>,
+    contexts: BTreeMap<String, BTreeSet<Timestamp>>,
     /// Contexts that each client may use, by key.
-    held: BTreeMap<(usize, String), String>,
+    client_contexts: BTreeMap<(usize, String), String>,
 }
 
-/// Generates a history from `shape` and `seed`. The history ends with a read of every key through
+/// Generates a history from `config` and `seed`. The history ends with a read of every key through
 /// every node.
-pub(crate) fn history(shape: &Shape, seed: u64) -> Vec<Entry> {
+pub(crate) fn history(config: &ModelConfig, seed: u64) -> Vec<Entry> {
     let mut world = World {
-        shape: shape.clone(),
-        draws: Draws::new(seed),
-        replicas: vec![BTreeMap::new(); shape.replicas],
+        config: config.clone(),
+        rng: Rng::new(seed),
+        replicas: vec![BTreeMap::new(); config.replicas],
         queue: BTreeMap::new(),
         queued: 0,
         now: 0,
@@ -198,22 +199,22 @@ pub(crate) fn history(shape: &Shape, seed: u64) -> Vec<Entry> {
         calls: Vec::new(),
         begun: 0,
         numbers: 0,
-        processes: (0..shape.clients).collect(),
+        processes: (0..config.clients).collect(),
         contexts: BTreeMap::new(),
-        held: BTreeMap::new(),
+        client_contexts: BTreeMap::new(),
     };
-    for client in 0..shape.clients {
+    for client in 0..config.clients {
         world.schedule(1, Event::Begin { client });
     }
     world.run();
-    world.read_finally();
+    world.final_reads();
     world.entries
 }
 
 impl World {
     /// Schedules `event` within the next `most` time units.
     fn schedule(&mut self, most: usize, event: Event) {
-        let after = 1 + self.draws.below(most) as u64;
+        let after = 1 + self.rng.below(most) as u64;
         self.queued += 1;
         self.queue.insert((self.now + after, self.queued), event);
     }
@@ -223,18 +224,18 @@ impl World {
             self.now = time;
             match event {
                 Event::Begin { client } => self.begin(client),
-                Event::Mint { call } => self.mint(call),
+                Event::AssignVersion { call } => self.assign_version(call),
                 Event::Merge { call, key, replica, row } => {
                     self.replicas[replica].entry(key).or_default().merge(&row);
-                    self.hear(call);
+                    self.count_response(call);
                 }
-                Event::Look { call, replica } => self.look(call, replica),
+                Event::ReadReplica { call, replica } => self.read_replica(call, replica),
                 Event::End { call, kind } => self.end(call, kind),
             }
         }
     }
 
-    fn tell(&mut self, operation: &Operation, kind: Kind, error: Option<&str>) {
+    fn record(&mut self, operation: &Operation, kind: Kind, error: Option<&str>) {
         let index = self.entries.len() as u64;
         // One time unit is a millisecond. Adding the index makes every time unique.
         let time = self.now * 1_000_000 + index;
@@ -242,17 +243,17 @@ impl World {
     }
 
     fn begin(&mut self, client: usize) {
-        if self.begun == self.shape.calls {
+        if self.begun == self.config.calls {
             return;
         }
         self.begun += 1;
-        let node = self.draws.below(self.shape.replicas);
-        let key = format!("k{}", self.draws.below(self.shape.keys));
+        let node = self.rng.below(self.config.replicas);
+        let key = format!("k{}", self.rng.below(self.config.keys));
         let mut operation = Operation {
             process: self.processes[client].to_string(),
             key: Some(key.clone()),
             node: Some(node + 1),
-            mode: Some(self.shape.level.to_owned()),
+            mode: Some(self.config.level.to_owned()),
             ..Operation::default()
         };
         (operation.f, operation.value) = self.choose();
@@ -260,24 +261,26 @@ impl World {
             operation.key = Some("k".to_owned());
         }
         let changes = is_change(&operation);
-        if self.shape.load == Load::Siblings && changes && self.draws.chance(70) {
-            operation.context = self.held.get(&(client, key.clone())).cloned();
+        if self.config.load == Load::Siblings && changes && self.rng.chance(70) {
+            operation.context = self.client_contexts.get(&(client, key.clone())).cloned();
         }
         let seen = operation.context.as_ref().map(|context| self.contexts[context].clone());
-        let fate = match self.draws.below(100) {
-            draw if changes && draw < self.shape.unknown => Fate::Unknown,
-            draw if changes && draw < self.shape.unknown + self.shape.failing => Fate::Denied,
-            _ => Fate::Told,
+        let planned = match self.rng.below(100) {
+            draw if changes && draw < self.config.unknown => PlannedOutcome::Unknown,
+            draw if changes && draw < self.config.unknown + self.config.failing => {
+                PlannedOutcome::Rejected
+            }
+            _ => PlannedOutcome::Acknowledged,
         };
-        self.tell(&operation, Kind::Invoke, None);
+        self.record(&operation, Kind::Invoke, None);
         let call = self.calls.len();
-        self.calls.push(Running {
+        self.calls.push(PendingCall {
             client,
             operation,
             seen: seen.unwrap_or_default(),
-            heard: 0,
+            responses: 0,
             found: BTreeMap::new(),
-            fate,
+            planned,
             ended: false,
         });
         self.send(call, node);
@@ -285,32 +288,34 @@ impl World {
 
     fn send(&mut self, call: usize, node: usize) {
         let changes = is_change(&self.calls[call].operation);
-        match self.calls[call].fate {
-            Fate::Denied => return self.schedule(20, Event::End { call, kind: Kind::Fail }),
-            Fate::Unknown => {
+        match self.calls[call].planned {
+            PlannedOutcome::Rejected => {
+                return self.schedule(20, Event::End { call, kind: Kind::Fail });
+            }
+            PlannedOutcome::Unknown => {
                 self.schedule(40, Event::End { call, kind: Kind::Info });
-                if self.draws.chance(40) {
+                if self.rng.chance(40) {
                     return;
                 }
             }
-            Fate::Told | Fate::Missed => {}
+            PlannedOutcome::Acknowledged | PlannedOutcome::PreconditionFailed => {}
         }
         if changes {
-            return self.schedule(10, Event::Mint { call });
+            return self.schedule(10, Event::AssignVersion { call });
         }
-        for step in 0..self.shape.quorum {
-            let replica = (node + step) % self.shape.replicas;
-            self.schedule(15, Event::Look { call, replica });
+        for step in 0..self.config.quorum {
+            let replica = (node + step) % self.config.replicas;
+            self.schedule(15, Event::ReadReplica { call, replica });
         }
     }
 
     fn choose(&mut self) -> (String, Value) {
-        let draw = self.draws.below(100);
+        let draw = self.rng.below(100);
         let mut number = || {
             self.numbers += 1;
             self.numbers
         };
-        let (f, value) = match (self.shape.load, draw) {
+        let (f, value) = match (self.config.load, draw) {
             (Load::List, 0..30) => ("list", Value::Null),
             (Load::List, 30..60) => ("delete", Value::Null),
             (Load::List, _) => ("write", json!(number())),
@@ -318,7 +323,7 @@ impl World {
             (Load::Counter, 0..60) => ("add", json!(i64::try_from(draw % 7).unwrap() - 2)),
             (_, 50..) => ("read", Value::Null),
             (Load::Cas, 0..25) => {
-                let old = self.draws.below(usize::try_from(self.numbers).unwrap() + 1) as u64;
+                let old = self.rng.below(usize::try_from(self.numbers).unwrap() + 1) as u64;
                 let old = (old > 0).then_some(old);
                 self.numbers += 1;
                 ("cas", json!([old, self.numbers]))
@@ -329,49 +334,49 @@ impl World {
         (f.to_owned(), value)
     }
 
-    fn mint(&mut self, call: usize) {
+    fn assign_version(&mut self, call: usize) {
         let running = &self.calls[call];
         let key = running.operation.key.clone().unwrap();
         let node = running.operation.node.unwrap() - 1;
-        let stamp = (self.now * 1_000 + call as u64, node);
+        let timestamp = (self.now * 1_000 + call as u64, node);
         let value = running.operation.value.clone();
         let row = self.replicas[node].entry(key.clone()).or_default();
         match running.operation.f.as_str() {
             "write" | "delete" => {
                 let content = value.as_u64();
-                row.last = row.last.max(Some((stamp, content)));
-                if self.shape.load == Load::Siblings {
+                row.last = row.last.max(Some((timestamp, content)));
+                if self.config.load == Load::Siblings {
                     let blind = running.operation.context.is_none();
                     let found = row.seen.clone();
                     let covers = if blind && content.is_none() { &found } else { &running.seen };
                     row.values.retain(|dot, _| !covers.contains(dot));
                     row.seen.extend(covers.iter().copied());
-                    row.seen.insert(stamp);
-                    row.values.insert(stamp, content);
+                    row.seen.insert(timestamp);
+                    row.values.insert(timestamp, content);
                 }
             }
             "cas" => {
                 if value[0].as_u64() != row.content() {
-                    if running.fate == Fate::Told {
-                        self.calls[call].fate = Fate::Missed;
+                    if running.planned == PlannedOutcome::Acknowledged {
+                        self.calls[call].planned = PlannedOutcome::PreconditionFailed;
                         self.schedule(10, Event::End { call, kind: Kind::Fail });
                     }
                     return;
                 }
-                row.last = Some((stamp, value[1].as_u64()));
+                row.last = Some((timestamp, value[1].as_u64()));
             }
-            _ if self.shape.load == Load::Counter => row.sum += value.as_i64().unwrap(),
+            _ if self.config.load == Load::Counter => row.sum += value.as_i64().unwrap(),
             _ => row.elements.extend(value.as_u64()),
         }
         let row = row.clone();
-        if self.shape.load == Load::Siblings && self.draws.chance(50) {
-            self.hold(call, &row);
+        if self.config.load == Load::Siblings && self.rng.chance(50) {
+            self.issue_context(call, &row);
         }
-        self.hear(call);
+        self.count_response(call);
         // Some writes replicate slowly.
-        let slow = if self.draws.chance(20) { 150 } else { 15 };
-        for replica in (0..self.shape.replicas).filter(|replica| *replica != node) {
-            let lost = self.calls[call].fate == Fate::Unknown && self.draws.chance(50);
+        let slow = if self.rng.chance(20) { 150 } else { 15 };
+        for replica in (0..self.config.replicas).filter(|replica| *replica != node) {
+            let lost = self.calls[call].planned == PlannedOutcome::Unknown && self.rng.chance(50);
             if !lost {
                 let (key, row) = (key.clone(), row.clone());
                 self.schedule(slow, Event::Merge { call, key, replica, row });
@@ -380,24 +385,29 @@ impl World {
     }
 
     /// Returns a context to a write whose value has no siblings.
-    fn hold(&mut self, call: usize, row: &Row) {
+    fn issue_context(&mut self, call: usize, row: &Row) {
         let running = &mut self.calls[call];
-        if running.fate == Fate::Told && row.values.len() == 1 && running.operation.f == "write" {
+        if running.planned == PlannedOutcome::Acknowledged
+            && row.values.len() == 1
+            && running.operation.f == "write"
+        {
             let context = format!("w{call}");
             self.contexts.insert(context.clone(), row.seen.clone());
             running.found.insert(context, Row::default());
         }
     }
 
-    fn hear(&mut self, call: usize) {
+    fn count_response(&mut self, call: usize) {
         let running = &mut self.calls[call];
-        running.heard += 1;
-        if running.heard == self.shape.quorum && running.fate == Fate::Told {
+        running.responses += 1;
+        if running.responses == self.config.quorum
+            && running.planned == PlannedOutcome::Acknowledged
+        {
             self.schedule(10, Event::End { call, kind: Kind::Ok });
         }
     }
 
-    fn look(&mut self, call: usize, replica: usize) {
+    fn read_replica(&mut self, call: usize, replica: usize) {
         let prefix = self.calls[call].operation.key.clone().unwrap();
         let is_list = self.calls[call].operation.f == "list";
         let rows: Vec<(String, Row)> = self.replicas[replica]
@@ -408,7 +418,7 @@ impl World {
         for (key, row) in rows {
             self.calls[call].found.entry(key).or_default().merge(&row);
         }
-        self.hear(call);
+        self.count_response(call);
     }
 
     fn end(&mut self, call: usize, kind: Kind) {
@@ -418,27 +428,29 @@ impl World {
         }
         let mut operation = self.calls[call].operation.clone();
         operation.context = None;
-        let error = match (kind, self.calls[call].fate) {
-            (Kind::Fail, Fate::Missed) => Some(format!("{CONDITION} not met")),
+        let error = match (kind, self.calls[call].planned) {
+            (Kind::Fail, PlannedOutcome::PreconditionFailed) => {
+                Some(format!("{CONDITION} not met"))
+            }
             (Kind::Fail, _) => Some("refused".to_owned()),
             (Kind::Info, _) => Some("timed out".to_owned()),
             _ => None,
         };
         if kind == Kind::Ok {
-            self.answer(call, client, &mut operation);
+            self.fill_response(call, client, &mut operation);
         }
-        self.tell(&operation, kind, error.as_deref());
+        self.record(&operation, kind, error.as_deref());
         if kind == Kind::Info {
-            self.processes[client] += self.shape.clients;
+            self.processes[client] += self.config.clients;
         }
         self.schedule(10, Event::Begin { client });
     }
 
-    fn answer(&mut self, call: usize, client: usize, operation: &mut Operation) {
+    fn fill_response(&mut self, call: usize, client: usize, operation: &mut Operation) {
         let running = &self.calls[call];
         let key = operation.key.clone().unwrap();
         let found = running.found.get(&key).cloned().unwrap_or_default();
-        match (self.shape.load, operation.f.as_str()) {
+        match (self.config.load, operation.f.as_str()) {
             (_, "list") => {
                 let shown = running.found.iter().filter(|(_, row)| row.content().is_some());
                 operation.value = shown.map(|(key, _)| key.clone()).collect();
@@ -449,14 +461,14 @@ impl World {
                     let context = format!("r{call}");
                     operation.context = Some(context.clone());
                     self.contexts.insert(context.clone(), found.seen);
-                    self.held.insert((client, key), context);
+                    self.client_contexts.insert((client, key), context);
                 }
             }
             (Load::Siblings, "write") => {
                 let context = format!("w{call}");
                 if running.found.contains_key(&context) {
                     operation.context = Some(context.clone());
-                    self.held.insert((client, key), context);
+                    self.client_contexts.insert((client, key), context);
                 }
             }
             (Load::Set, "read") => operation.value = found.elements.iter().copied().collect(),
@@ -466,7 +478,7 @@ impl World {
         }
     }
 
-    fn read_finally(&mut self) {
+    fn final_reads(&mut self) {
         let mut all: BTreeMap<String, Row> = BTreeMap::new();
         for (key, row) in self.replicas.iter().flatten() {
             all.entry(key.clone()).or_default().merge(row);
@@ -478,10 +490,10 @@ impl World {
             value: json!({"phase": "begin"}),
             ..Operation::default()
         };
-        self.tell(&mark, Kind::Info, None);
-        let list = self.shape.load == Load::List;
-        let keys: Vec<String> = (0..self.shape.keys).map(|key| format!("k{key}")).collect();
-        for node in 0..self.shape.replicas {
+        self.record(&mark, Kind::Info, None);
+        let list = self.config.load == Load::List;
+        let keys: Vec<String> = (0..self.config.keys).map(|key| format!("k{key}")).collect();
+        for node in 0..self.config.replicas {
             for key in &keys {
                 self.read_one("read", key, node);
             }
@@ -497,28 +509,28 @@ impl World {
             f: f.to_owned(),
             key: Some(key.to_owned()),
             node: Some(node + 1),
-            mode: Some(self.shape.level.to_owned()),
+            mode: Some(self.config.level.to_owned()),
             ..Operation::default()
         };
         self.now += 1;
-        self.tell(&operation, Kind::Invoke, None);
+        self.record(&operation, Kind::Invoke, None);
         let call = self.calls.len();
-        self.calls.push(Running {
+        self.calls.push(PendingCall {
             client: 0,
             operation,
             seen: BTreeSet::new(),
-            heard: 0,
+            responses: 0,
             found: BTreeMap::new(),
-            fate: Fate::Told,
+            planned: PlannedOutcome::Acknowledged,
             ended: false,
         });
-        for replica in 0..self.shape.quorum {
-            self.look(call, replica);
+        for replica in 0..self.config.quorum {
+            self.read_replica(call, replica);
         }
         self.now += 1;
         let mut operation = self.calls[call].operation.clone();
-        self.answer(call, 0, &mut operation);
-        self.tell(&operation, Kind::Ok, None);
+        self.fill_response(call, 0, &mut operation);
+        self.record(&operation, Kind::Ok, None);
         self.queue.clear();
     }
 }

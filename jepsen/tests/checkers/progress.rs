@@ -24,7 +24,7 @@ fn after_the_last_fault_every_request_is_served() {
 }
 
 #[test]
-fn a_missed_condition_is_served() {
+fn failed_precondition_counts_as_served() {
     let late = format!("{CUT}+100 1 cas k [1,2] node=1\n1 fail error=condition\n");
 
     assert_eq!(finding(&format!("{late} 2 read k node=2\n2 ok null")), Finding::Holds);
@@ -41,32 +41,32 @@ fn failures_soon_after_a_fault_are_allowed() {
 }
 
 #[test]
-fn a_node_that_nobody_asked_afterwards_is_no_success() {
+fn node_without_later_requests_is_inconclusive() {
     assert_eq!(finding(&format!("{CUT}+100 1 read k node=1\n1 ok null")), Finding::Unknown);
     assert_eq!(finding(CUT), Finding::Unknown);
 }
 
 #[test]
-fn a_fault_without_an_end_is_no_success() {
+fn unfinished_fault_is_inconclusive() {
     let text = "nemesis cut {\"phase\":\"begin\"}\n+500 1 read k node=1\n1 ok null";
 
     assert_eq!(finding(text), Finding::Unknown);
 }
 
 #[test]
-fn faults_are_paired_by_name_and_node_and_moments_stand_alone() {
+fn fault_entries_are_paired_by_name_and_node() {
     let text = "nemesis kill node=1 {\"phase\":\"begin\"}\nnemesis kill node=2 {\"phase\":\"begin\"}\n\
                 nemesis kill node=1 {\"phase\":\"end\"}\nnemesis start node=1\n\
                 nemesis final-reads {\"phase\":\"begin\"}";
 
     let found = faults(&history(text));
 
-    let told: Vec<_> = found
+    let intervals: Vec<_> = found
         .iter()
         .map(|fault| (fault.name.as_str(), fault.node, fault.begins, fault.ends))
         .collect();
     assert_eq!(
-        told,
+        intervals,
         [
             ("kill", Some(1), 1_000_000, Some(3_000_000)),
             ("kill", Some(2), 2_000_000, None),
@@ -76,7 +76,7 @@ fn faults_are_paired_by_name_and_node_and_moments_stand_alone() {
 }
 
 #[test]
-fn who_is_no_member_at_the_end_need_not_serve() {
+fn removed_node_need_not_serve() {
     let late = format!("{CUT}+100 1 read k node=1\n1 ok null\n");
 
     let one = format!("{late} nemesis final-reads {{\"members\":[1]}}");

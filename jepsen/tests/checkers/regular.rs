@@ -1,12 +1,12 @@
 use quorate_jepsen::checker::Finding;
-use quorate_jepsen::checker::regular::{Stale, check};
+use quorate_jepsen::checker::regular::{StalePolicy, check};
 
-use super::model::{self, Load, Shape};
+use super::model::{self, Load, ModelConfig};
 use super::mutation;
 use super::script::history;
 
 fn finding(text: &str) -> Finding {
-    check(&history(text), Stale::Violation).unwrap().finding
+    check(&history(text), StalePolicy::Violation).unwrap().finding
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn a_read_sees_the_last_acknowledged_write() {
 }
 
 #[test]
-fn a_read_beside_a_write_sees_it_or_not() {
+fn concurrent_read_may_return_either_value() {
     let text = "1 write k 1\n1 ok\n1 write k 2\n2 read k\n1 ok\n";
 
     assert_eq!(finding(&format!("{text} 2 ok 1")), Finding::Holds);
@@ -27,10 +27,10 @@ fn a_read_beside_a_write_sees_it_or_not() {
 }
 
 #[test]
-fn new_and_then_old_is_counted_and_allowed_while_the_write_is_under_way() {
+fn inversion_during_a_write_is_counted_and_allowed() {
     let text = "1 write k 1\n1 ok\n1 write k 2\n2 read k\n2 ok 2\n3 read k\n3 ok 1\n1 ok";
 
-    let verdict = check(&history(text), Stale::Violation).unwrap();
+    let verdict = check(&history(text), StalePolicy::Violation).unwrap();
 
     assert_eq!(verdict.finding, Finding::Holds);
     assert!(verdict.figures.contains(&("read inversions".to_owned(), "1".to_owned())));
@@ -45,7 +45,7 @@ fn a_deleted_object_does_not_come_back() {
 }
 
 #[test]
-fn an_unknown_delete_or_write_may_show_for_ever() {
+fn indeterminate_write_may_appear_at_any_later_time() {
     let text = "1 write k 1\n1 ok\n2 delete k\n2 info\n3 write k 3\n3 info\n1 write k 4\n1 ok\n";
 
     for seen in ["null", "3", "4"] {
@@ -55,7 +55,7 @@ fn an_unknown_delete_or_write_may_show_for_ever() {
 }
 
 #[test]
-fn of_several_deletes_a_read_saw_whichever_explains_it() {
+fn any_delete_may_explain_an_absent_read() {
     let text = "1 delete k\n1 ok\n1 write k 1\n1 ok\n1 delete k\n1 ok\n2 read k\n2 ok null";
 
     assert_eq!(finding(text), Finding::Holds);
@@ -68,10 +68,10 @@ fn a_write_is_not_seen_before_it_begins_nor_under_another_key() {
 }
 
 #[test]
-fn a_stale_read_is_shown_by_the_write_it_saw_the_one_it_missed_and_itself() {
+fn stale_read_witness_has_both_writes_and_the_read() {
     let text = "1 write k 1\n1 ok\n1 write k 2\n1 ok\n1 write k 3\n1 ok\n2 read k\n2 ok 1";
 
-    let verdict = check(&history(text), Stale::Violation).unwrap();
+    let verdict = check(&history(text), StalePolicy::Violation).unwrap();
 
     let lines: Vec<u64> = verdict.violations[0].witness.iter().map(|entry| entry.index).collect();
     assert_eq!(lines, [0, 1, 4, 5, 6, 7]);
@@ -84,9 +84,9 @@ fn a_stale_read_is_shown_by_the_write_it_saw_the_one_it_missed_and_itself() {
 #[test]
 fn histories_of_majorities_are_regular() {
     for seed in 0..300 {
-        let entries = model::history(&Shape::majorities(Load::Register), seed);
+        let entries = model::history(&ModelConfig::majorities(Load::Register), seed);
 
-        let verdict = check(&entries, Stale::Violation).unwrap();
+        let verdict = check(&entries, StalePolicy::Violation).unwrap();
 
         assert_eq!(verdict.finding, Finding::Holds, "seed {seed}: {verdict:#?}");
     }
@@ -98,10 +98,10 @@ fn every_stale_lost_and_invented_read_is_found() {
         ("stale read", mutation::stale_read as mutation::Mutation),
         ("lost write", mutation::lost_write),
         ("invented content", mutation::invented_content),
-        ("visible failed write", mutation::denied_write_shows),
+        ("visible failed write", mutation::visible_failed_write),
     ] {
-        mutation::assert_found(name, &Shape::majorities(Load::Register), mutate, |entries| {
-            check(entries, Stale::Violation).unwrap().finding
+        mutation::assert_found(name, &ModelConfig::majorities(Load::Register), mutate, |entries| {
+            check(entries, StalePolicy::Violation).unwrap().finding
         });
     }
 }
@@ -110,10 +110,10 @@ fn every_stale_lost_and_invented_read_is_found() {
 fn single_replicas_give_stale_reads_which_are_counted_where_they_are_allowed() {
     let mut stale = 0;
     for seed in 0..50 {
-        let entries = model::history(&Shape::sloppy(Load::Register), seed);
+        let entries = model::history(&ModelConfig::sloppy(Load::Register), seed);
 
-        let counted = check(&entries, Stale::Counted).unwrap();
-        let strict = check(&entries, Stale::Violation).unwrap();
+        let counted = check(&entries, StalePolicy::Counted).unwrap();
+        let strict = check(&entries, StalePolicy::Violation).unwrap();
 
         assert_eq!(counted.finding, Finding::Holds, "seed {seed}: {counted:#?}");
         stale += usize::from(strict.finding == Finding::Violated);

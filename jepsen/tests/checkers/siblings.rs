@@ -4,7 +4,7 @@ use quorate_jepsen::checker::siblings::check;
 use quorate_jepsen::history::{Entry, FINAL_READS, Kind};
 use serde_json::json;
 
-use super::model::{self, Draws, Load, Shape};
+use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation::{self, Mutation};
 use super::script::history;
 
@@ -15,7 +15,7 @@ fn finding(text: &str) -> Finding {
 const TWO: &str = "1 write k 1\n1 ok\n2 write k 2\n2 ok\n";
 
 #[test]
-fn values_that_nobody_covered_stand_side_by_side() {
+fn uncovered_values_are_siblings() {
     assert_eq!(finding(&format!("{TWO} 3 read k\n3 ok [1,2]")), Finding::Holds);
     assert_eq!(finding(&format!("{TWO} 3 read k\n3 ok [2]")), Finding::Violated);
 }
@@ -51,7 +51,7 @@ fn an_unknown_write_has_replaced_what_it_covers_if_it_shows() {
 }
 
 #[test]
-fn an_unknown_write_that_was_replaced_in_its_turn_had_replaced_what_it_covers() {
+fn replaced_indeterminate_write_took_effect() {
     let text = "1 write k 1\n1 ok\n3 read k\n3 ok [1] context=a\n3 write k 3 context=a\n3 info\n\
                 4 read k\n4 ok [3] context=b\n4 write k 4 context=b\n4 ok\n5 read k\n5 ok ";
 
@@ -71,7 +71,7 @@ fn an_unknown_delete_may_have_taken_what_it_covers() {
 }
 
 #[test]
-fn a_blind_delete_may_take_what_was_begun_before_it_ended_and_nothing_later() {
+fn blind_delete_cannot_remove_later_writes() {
     let text = "1 write k 1\n2 delete k\n1 ok\n2 ok\n3 write k 3\n3 ok\n4 read k\n4 ok ";
 
     assert_eq!(finding(&format!("{text} [3]")), Finding::Holds);
@@ -89,7 +89,7 @@ fn a_delete_with_a_context_leaves_what_it_did_not_cover() {
 }
 
 #[test]
-fn a_lagging_read_is_held_to_nothing_before_the_end_but_at_strict_levels() {
+fn early_stale_read_is_a_violation_only_at_strict_levels() {
     let mark = "nemesis final-reads {\"phase\":\"begin\"}\n5 read k\n5 ok [1]";
     let text = |level: &str| {
         format!("1 write k 1 mode={level}\n1 ok\n3 read k mode={level}\n3 ok []\n{mark}")
@@ -123,8 +123,8 @@ fn more_values_than_are_allowed_are_a_violation() {
 }
 
 #[test]
-fn histories_of_merging_replicas_lose_and_return_nothing() {
-    for shape in [Shape::sloppy(Load::Siblings), Shape::majorities(Load::Siblings)] {
+fn model_histories_have_no_lost_or_resurrected_values() {
+    for shape in [ModelConfig::sloppy(Load::Siblings), ModelConfig::majorities(Load::Siblings)] {
         for seed in 0..200 {
             let entries = model::history(&shape, seed);
 
@@ -135,12 +135,12 @@ fn histories_of_merging_replicas_lose_and_return_nothing() {
     }
 }
 
-struct Places<'a> {
+struct CallIndex<'a> {
     calls: Vec<Call<'a>>,
     finals: Vec<Call<'a>>,
 }
 
-impl<'a> Places<'a> {
+impl<'a> CallIndex<'a> {
     fn of(entries: &'a [Entry]) -> Self {
         let mark = entries.iter().find(|entry| entry.f == FINAL_READS).unwrap().index;
         let calls = calls(entries).unwrap();
@@ -167,31 +167,31 @@ impl<'a> Places<'a> {
 }
 
 /// Removes one value from all final reads.
-fn lost(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let places = Places::of(entries);
+fn lost(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let index = CallIndex::of(entries);
     let acknowledged = |value: &u64| {
-        places
+        index
             .calls
             .iter()
             .any(|call| call.f() == "write" && call.is_ok() && call.begin.value == json!(value))
     };
     let uncovered = |value: &u64| {
-        let key = places.calls.iter().find(|call| call.begin.value == json!(value)).unwrap().key();
+        let key = index.calls.iter().find(|call| call.begin.value == json!(value)).unwrap().key();
         // No blind delete or indeterminate operation may explain the loss.
-        !places.calls.iter().any(|call| {
+        !index.calls.iter().any(|call| {
             call.key() == key
                 && (call.outcome() == Kind::Info
                     || call.f() == "delete" && call.begin.context.is_none())
         })
     };
-    let mut standing = Vec::new();
-    for read in &places.finals {
-        standing.extend(numbers(read.value()).unwrap());
+    let mut final_values = Vec::new();
+    for read in &index.finals {
+        final_values.extend(numbers(read.value()).unwrap());
     }
-    standing.retain(|value| acknowledged(value) && uncovered(value));
-    let value = *draws.pick(&standing)?;
+    final_values.retain(|value| acknowledged(value) && uncovered(value));
+    let value = *rng.pick(&final_values)?;
     let mut changed = entries.to_vec();
-    for read in &places.finals {
+    for read in &index.finals {
         let entry = &mut changed[usize::try_from(mutation::end_line(read)).unwrap()];
         entry.value = numbers(&entry.value).unwrap().into_iter().filter(|n| *n != value).collect();
     }
@@ -201,47 +201,48 @@ fn lost(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
 fn with_value(entries: &[Entry], read: &Call<'_>, value: u64) -> Vec<Entry> {
     let mut values = numbers(read.value()).unwrap();
     values.push(value);
-    mutation::answered(entries, mutation::end_line(read), json!(values))
+    mutation::with_value_at(entries, mutation::end_line(read), json!(values))
 }
 
 /// Adds a replaced value to a final read.
-fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let places = Places::of(entries);
-    let covered = places.covered();
-    let (value, write) = draws.pick(&covered)?;
-    let finals: Vec<_> = places.finals.iter().filter(|read| read.key() == write.key()).collect();
-    Some(with_value(entries, draws.pick(&finals)?, *value))
+fn resurrected(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let index = CallIndex::of(entries);
+    let covered = index.covered();
+    let (value, write) = rng.pick(&covered)?;
+    let finals: Vec<_> = index.finals.iter().filter(|read| read.key() == write.key()).collect();
+    Some(with_value(entries, rng.pick(&finals)?, *value))
 }
 
 /// Makes a read return a value together with the value that replaced it.
-fn beside(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
-    let places = Places::of(entries);
+fn with_successor(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
+    let index = CallIndex::of(entries);
     let mut found = Vec::new();
-    for (value, write) in places.covered().into_iter().filter(|(_, write)| write.f() == "write") {
-        for read in mutation::reads(&places.calls) {
+    for (value, write) in index.covered().into_iter().filter(|(_, write)| write.f() == "write") {
+        for read in mutation::reads(&index.calls) {
             let shown = numbers(read.value()).unwrap();
             if read.key() == write.key() && shown.contains(&write.begin.value.as_u64().unwrap()) {
                 found.push((read, value));
             }
         }
     }
-    let (read, value) = *draws.pick(&found)?;
+    let (read, value) = *rng.pick(&found)?;
     Some(with_value(entries, &read, value))
 }
 
-fn invented(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
+fn invented(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let reads = mutation::reads(&calls);
-    Some(with_value(entries, draws.pick(&reads)?, 1_000_000))
+    Some(with_value(entries, rng.pick(&reads)?, 1_000_000))
 }
 
 #[test]
 fn every_lost_resurrected_and_invented_value_is_found() {
-    let shape = Shape { unknown: 1, keys: 4, calls: 60, ..Shape::sloppy(Load::Siblings) };
+    let shape =
+        ModelConfig { unknown: 1, keys: 4, calls: 60, ..ModelConfig::sloppy(Load::Siblings) };
     for (name, mutate) in [
         ("lost", lost as Mutation),
         ("resurrected", resurrected),
-        ("sibling of its successor", beside),
+        ("sibling of its successor", with_successor),
         ("invented", invented),
     ] {
         mutation::assert_found(name, &shape, mutate, |entries| {

@@ -1,50 +1,50 @@
-use quorate_jepsen::checker::suite::{Demands, Promise, Workload, check, worst};
+use quorate_jepsen::checker::suite::{Guarantee, Requirements, Workload, check, worst};
 use quorate_jepsen::checker::{Finding, content};
 use quorate_jepsen::history::parse;
 
-use super::model::{self, Load, Shape};
+use super::model::{self, Load, ModelConfig};
 use super::script::history;
 
 #[test]
-fn right_histories_pass_all_checkers_of_their_workload() {
+fn valid_histories_pass_all_checkers() {
     for (shape, workload, promise) in [
-        (Shape::atomic(Load::Cas), Workload::Register, Promise::Linearizable),
-        (Shape::majorities(Load::List), Workload::Register, Promise::Regular),
-        (Shape::sloppy(Load::Register), Workload::Register, Promise::Converging),
-        (Shape::sloppy(Load::Siblings), Workload::Siblings, Promise::Converging),
-        (Shape::sloppy(Load::Set), Workload::Set, Promise::Converging),
-        (Shape::atomic(Load::Set), Workload::Set, Promise::Linearizable),
-        (Shape::atomic(Load::Counter), Workload::Counter, Promise::Linearizable),
+        (ModelConfig::atomic(Load::Cas), Workload::Register, Guarantee::Linearizable),
+        (ModelConfig::majorities(Load::List), Workload::Register, Guarantee::Regular),
+        (ModelConfig::sloppy(Load::Register), Workload::Register, Guarantee::Converging),
+        (ModelConfig::sloppy(Load::Siblings), Workload::Siblings, Guarantee::Converging),
+        (ModelConfig::sloppy(Load::Set), Workload::Set, Guarantee::Converging),
+        (ModelConfig::atomic(Load::Set), Workload::Set, Guarantee::Linearizable),
+        (ModelConfig::atomic(Load::Counter), Workload::Counter, Guarantee::Linearizable),
     ] {
-        let shape = Shape { unknown: 0, failing: 0, ..shape };
+        let shape = ModelConfig { unknown: 0, failing: 0, ..shape };
         let entries = model::history(&shape, 7);
         let text: String =
             entries.iter().map(|entry| serde_json::to_string(entry).unwrap() + "\n").collect();
         let entries = parse(&text).unwrap();
 
-        let verdicts = check(&entries, &Demands::usual(workload, promise)).unwrap();
+        let verdicts = check(&entries, &Requirements::usual(workload, promise)).unwrap();
 
         assert_eq!(worst(&verdicts), Finding::Holds, "{workload:?}: {verdicts:#?}");
     }
 }
 
 #[test]
-fn what_was_replaced_returns_at_no_strong_level() {
+fn overwritten_value_must_not_reappear_at_strong() {
     let text = "1 mpu-complete k 5\n1 info\n2 read k\n2 ok 5\n3 write k 6\n3 ok\n\
                 2 read k\n2 ok 6\n2 read k\n2 ok 5";
     let finding = |promise| {
-        let demands = Demands::usual(Workload::Register, promise);
+        let demands = Requirements::usual(Workload::Register, promise);
         let mut verdicts = check(&history(text), &demands).unwrap();
         verdicts.retain(|verdict| verdict.checker != "progress");
         worst(&verdicts)
     };
 
-    assert_eq!(finding(Promise::Linearizable), Finding::Violated);
-    assert_eq!(finding(Promise::Regular), Finding::Holds);
+    assert_eq!(finding(Guarantee::Linearizable), Finding::Violated);
+    assert_eq!(finding(Guarantee::Regular), Finding::Holds);
 }
 
 #[test]
-fn what_clients_did_is_told_by_their_calls() {
+fn workload_is_inferred_from_the_calls() {
     let of = |text: &str| Workload::of_history(&history(text));
 
     assert_eq!(of("1 read k\n1 ok 1 context=a\n1 write k 2 context=a\n1 ok"), Workload::Siblings);
@@ -53,20 +53,20 @@ fn what_clients_did_is_told_by_their_calls() {
 }
 
 #[test]
-fn what_a_history_is_held_to_follows_from_its_weakest_level() {
-    let promise = |text: &str| Promise::of_history(&history(text));
+fn guarantee_is_inferred_from_the_weakest_level() {
+    let promise = |text: &str| Guarantee::of_history(&history(text));
 
-    assert_eq!(promise("1 read k mode=strong\n1 ok null"), Promise::Linearizable);
-    assert_eq!(promise("1 read k mode=strict\n1 ok null"), Promise::Regular);
+    assert_eq!(promise("1 read k mode=strong\n1 ok null"), Guarantee::Linearizable);
+    assert_eq!(promise("1 read k mode=strict\n1 ok null"), Guarantee::Regular);
     assert_eq!(
         promise("1 read k mode=strict\n1 ok null\n1 read k mode=eventual\n1 ok null"),
-        Promise::Converging
+        Guarantee::Converging
     );
-    assert_eq!(promise("1 read k\n1 ok null"), Promise::Regular);
+    assert_eq!(promise("1 read k\n1 ok null"), Guarantee::Regular);
 }
 
 #[test]
-fn damaged_bodies_are_found_by_their_sum_their_length_and_by_what_the_reader_says() {
+fn corrupt_bodies_are_found_by_hash_length_or_client_error() {
     let write = "1 write k 1 bytes=9 sha=aa\n1 ok\n2 read k\n";
     let finding = |end: &str| content::check(&history(&format!("{write}{end}"))).unwrap().finding;
 
@@ -77,6 +77,6 @@ fn damaged_bodies_are_found_by_their_sum_their_length_and_by_what_the_reader_say
 }
 
 #[test]
-fn the_worst_finding_counts_and_no_verdict_is_no_success() {
+fn empty_verdict_list_is_inconclusive() {
     assert_eq!(worst(&[]), Finding::Unknown);
 }

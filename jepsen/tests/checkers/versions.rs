@@ -36,7 +36,7 @@ fn versions_that_were_written_at_once_are_listed_in_either_order() {
 }
 
 #[test]
-fn a_deleted_version_is_gone_for_good_and_one_in_doubt_may_be() {
+fn deleted_version_is_absent_unless_the_delete_is_indeterminate() {
     let delete = format!("{TWO}3 delete-version k version=b\n3 ");
 
     assert_eq!(finding(&format!("{delete}ok\n"), "a"), Finding::Holds);
@@ -47,7 +47,7 @@ fn a_deleted_version_is_gone_for_good_and_one_in_doubt_may_be() {
 }
 
 #[test]
-fn a_write_in_doubt_explains_one_unknown_version_and_no_more() {
+fn indeterminate_write_explains_one_unknown_version() {
     let text = format!("{TWO}3 write k 3\n3 info\n");
 
     assert_eq!(finding(&text, "b a"), Finding::Holds);
@@ -94,7 +94,7 @@ fn no_read_sees_what_was_deleted_or_misses_what_was_written_before_it() {
 }
 
 #[test]
-fn only_final_lists_are_judged_and_none_is_no_success() {
+fn only_final_listings_are_checked_and_one_is_required() {
     let mark = "nemesis final-reads {\"phase\":\"begin\"}\n";
     let early = format!("{TWO}{}", listed("a"));
 

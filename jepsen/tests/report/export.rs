@@ -3,7 +3,7 @@ use quorate_jepsen::export::{edn::edn, porcupine::logs};
 use super::script::history;
 
 #[test]
-fn operations_are_told_as_jepsen_tells_them() {
+fn edn_matches_jepsen_operation_maps() {
     let entries = history(
         r#"
         0 write k 1 node=2
@@ -28,12 +28,12 @@ fn operations_are_told_as_jepsen_tells_them() {
 }
 
 #[test]
-fn nothing_is_a_content_of_its_own_for_knossos() {
+fn absent_key_is_a_distinct_value_for_knossos() {
     let entries = history("0 delete k\n0 ok\n1 read k\n1 ok null\n2 cas k [null,5]\n2 ok");
 
-    let told = edn(&entries);
+    let exported = edn(&entries);
 
-    let lines: Vec<&str> = told.lines().collect();
+    let lines: Vec<&str> = exported.lines().collect();
     assert!(lines[0].contains(":f :write, :value [\"k\" :absent]"), "{}", lines[0]);
     assert!(lines[0].ends_with(":was :delete}"));
     assert!(lines[2].contains(":value [\"k\" nil]"));
@@ -42,13 +42,14 @@ fn nothing_is_a_content_of_its_own_for_knossos() {
 }
 
 #[test]
-fn a_process_in_doubt_goes_on_under_another_number() {
+fn process_number_changes_after_an_indeterminate_operation() {
     let entries =
         history("7 write k 1\n7 info error=timeout\n7 write k 2\n7 ok\naudit read k\naudit ok 2");
 
-    let told = edn(&entries);
+    let exported = edn(&entries);
 
-    let processes: Vec<&str> = told.lines().map(|line| &line[..line.find(',').unwrap()]).collect();
+    let processes: Vec<&str> =
+        exported.lines().map(|line| &line[..line.find(',').unwrap()]).collect();
     assert_eq!(
         processes,
         ["{:process 7", "{:process 7", "{:process 8", "{:process 8", "{:process 9", "{:process 9"]
@@ -56,7 +57,7 @@ fn a_process_in_doubt_goes_on_under_another_number() {
 }
 
 #[test]
-fn text_in_edn_stays_text() {
+fn edn_strings_are_escaped() {
     let mut entries = history("0 read k\n0 fail");
     entries[1].error = Some("a \"b\" \\ c\n\u{1b}d".to_owned());
 
@@ -64,7 +65,7 @@ fn text_in_edn_stays_text() {
 }
 
 #[test]
-fn a_register_is_told_as_porcupine_reads_it() {
+fn register_log_matches_the_porcupine_format() {
     let entries = history(
         "
         0 write k 4
@@ -110,6 +111,6 @@ INFO  jepsen.util - 3\t:ok\t:cas\t[0 8]
 }
 
 #[test]
-fn what_the_form_cannot_say_is_refused() {
+fn write_number_zero_is_rejected() {
     assert!(logs(&history("0 write k 0\n0 ok")).is_err());
 }

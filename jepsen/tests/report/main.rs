@@ -9,13 +9,13 @@ mod page;
 mod script;
 mod text;
 
-use quorate_jepsen::checker::suite::{self, Demands, Promise, Workload};
+use quorate_jepsen::checker::suite::{self, Guarantee, Requirements, Workload};
 use quorate_jepsen::history::Entry;
 use quorate_jepsen::report::Report;
 
 /// Builds the report of a register history.
 fn report(title: &str, entries: &[Entry]) -> Report {
-    let demands = Demands::usual(Workload::Register, Promise::Regular);
+    let demands = Requirements::usual(Workload::Register, Guarantee::Regular);
     let verdicts = suite::check(entries, &demands).unwrap();
     Report::of(title, entries, verdicts).unwrap()
 }
@@ -23,7 +23,7 @@ fn report(title: &str, entries: &[Entry]) -> Report {
 /// Returns a history with a short network partition, in which one side serves a call, the other
 /// side fails a call, and one call is indeterminate. A fault without effect and a stale read
 /// follow.
-fn split() -> Vec<Entry> {
+fn partition_history() -> Vec<Entry> {
     let text = r#"
         1 write k 1 node=1
         1 ok

@@ -4,7 +4,7 @@ use quorate_jepsen::report::page::page;
 use quorate_jepsen::report::{chart, series};
 use serde_json::json;
 
-use super::{report, script, split};
+use super::{partition_history, report, script};
 
 /// Returns the values of an attribute in all tags that start with `element`.
 fn attributes<'a>(markup: &'a str, element: &str, attribute: &str) -> Vec<&'a str> {
@@ -40,15 +40,15 @@ fn is_nested(markup: &str) -> bool {
 
 #[test]
 fn bars_are_as_high_as_the_shares_that_they_show() {
-    let report = report("split", &split());
+    let report = report("split", &partition_history());
 
-    let drawn = chart::availability(&report);
+    let svg = chart::availability(&report);
 
     // Node n1 serves write 1 and the read, and fails write 2. Node n2 gets write 3, and n3 gets
     // write 4.
-    let served = numbers(&drawn, "<rect class=\"served\"", "height");
-    let refused = numbers(&drawn, "<rect class=\"refused\"", "height");
-    let unknown = numbers(&drawn, "<rect class=\"unknown\"", "height");
+    let served = numbers(&svg, "<rect class=\"served\"", "height");
+    let refused = numbers(&svg, "<rect class=\"refused\"", "height");
+    let unknown = numbers(&svg, "<rect class=\"unknown\"", "height");
     assert_eq!((served.len(), refused.len(), unknown.len()), (3, 1, 1));
     for whole in served.iter().chain(&refused).chain(&unknown) {
         assert!((whole - 46.0).abs() < 0.01, "{whole}");
@@ -64,63 +64,62 @@ fn a_step_is_shared_among_the_outcomes_of_its_calls() {
         ),
     );
 
-    let drawn = chart::availability(&report);
+    let svg = chart::availability(&report);
 
     let heights = ["served", "unknown", "refused"]
-        .map(|class| numbers(&drawn, &format!("<rect class=\"{class}\""), "height"));
+        .map(|class| numbers(&svg, &format!("<rect class=\"{class}\""), "height"));
     assert_eq!(heights, [vec![23.0], vec![11.5], vec![11.5]]);
     let tops = ["served", "unknown", "refused"]
-        .map(|class| numbers(&drawn, &format!("<rect class=\"{class}\""), "y")[0]);
+        .map(|class| numbers(&svg, &format!("<rect class=\"{class}\""), "y")[0]);
     assert_eq!([tops[0] - tops[1], tops[1] - tops[2]], [11.5, 11.5]);
 }
 
 #[test]
-fn faults_lie_behind_the_times_at_which_they_were_and_nodes_that_they_struck() {
-    let report = report("split", &split());
+fn fault_shading_covers_the_affected_times_and_nodes() {
+    let report = report("split", &partition_history());
 
-    let drawn = chart::availability(&report);
+    let svg = chart::availability(&report);
 
-    let lanes = numbers(&drawn, "<rect class=\"lane\"", "x");
-    let widths = numbers(&drawn, "<rect class=\"lane\"", "width");
+    let lanes = numbers(&svg, "<rect class=\"lane\"", "x");
+    let widths = numbers(&svg, "<rect class=\"lane\"", "width");
     let span = super::series_seconds(&report);
     let unit = (628.0 - 76.0) / span;
     // The history starts at 1 ms, and the network partition lasts from 1,003 to 1,716 ms.
     assert!((lanes[0] - (76.0 + 1.002 * unit)).abs() < 0.1, "{lanes:?}, {span}");
     assert!((widths[0] - 0.713 * unit).abs() < 0.3, "{widths:?}, {span}");
     // The first fault affects three nodes, and the second affects one.
-    assert_eq!(numbers(&drawn, "<rect class=\"shadow\"", "x").len(), 4);
+    assert_eq!(numbers(&svg, "<rect class=\"shadow\"", "x").len(), 4);
 }
 
 #[test]
 fn everything_is_drawn_within_the_drawing() {
-    let report = report("split", &split());
+    let report = report("split", &partition_history());
 
-    for drawn in [chart::availability(&report), chart::latency(&report)] {
-        let view = attributes(&drawn, "<svg", "viewBox")[0];
+    for svg in [chart::availability(&report), chart::latency(&report)] {
+        let view = attributes(&svg, "<svg", "viewBox")[0];
         let height: f64 = view.split(' ').next_back().unwrap().parse().unwrap();
         for (attribute, most) in
             [("x", 640.0), ("x1", 640.0), ("x2", 640.0), ("y", height), ("y1", height)]
         {
             for element in ["<rect", "<text", "<line"] {
-                for at in numbers(&drawn, element, attribute) {
+                for at in numbers(&svg, element, attribute) {
                     assert!((0.0..=most).contains(&at), "{element} {attribute} {at}");
                 }
             }
         }
-        let right =
-            numbers(&drawn, "<rect", "x").into_iter().zip(numbers(&drawn, "<rect", "width"));
+        let right = numbers(&svg, "<rect", "x").into_iter().zip(numbers(&svg, "<rect", "width"));
         assert!(right.into_iter().all(|(x, width)| x + width <= 640.0));
-        assert!(!drawn.contains("NaN") && !drawn.contains("inf"));
+        assert!(!svg.contains("NaN") && !svg.contains("inf"));
     }
 }
 
 #[test]
 fn slower_calls_are_drawn_higher() {
-    let report = report("split", &split());
+    let report = report("split", &partition_history());
 
-    let drawn = chart::latency(&report);
+    let svg = chart::latency(&report);
 
-    let path = attributes(&drawn, "<path class=\"line p99\"", "d")[0];
+    let path = attributes(&svg, "<path class=\"line p99\"", "d")[0];
     let heights: Vec<f64> = path
         .split(['M', 'L'])
         .skip(1)
@@ -133,8 +132,8 @@ fn slower_calls_are_drawn_higher() {
 }
 
 #[test]
-fn a_page_tells_what_was_violated_with_its_proof() {
-    let report = report("split", &split());
+fn page_shows_violations_with_their_witnesses() {
+    let report = report("split", &partition_history());
 
     let page = page(&report);
 
@@ -154,8 +153,8 @@ fn a_page_tells_what_was_violated_with_its_proof() {
 }
 
 #[test]
-fn a_page_needs_nothing_but_itself() {
-    let page = page(&report("split", &split()));
+fn page_is_self_contained() {
+    let page = page(&report("split", &partition_history()));
 
     for foreign in ["<script", "<link", "<img", "src=", "href=", "url(", "@import", "javascript:"] {
         assert!(!page.contains(foreign), "{foreign}");
@@ -166,9 +165,9 @@ fn a_page_needs_nothing_but_itself() {
 }
 
 #[test]
-fn hostile_names_stay_text_wherever_they_stand() {
+fn hostile_names_are_escaped_everywhere() {
     let hostile = "\"><script>alert(1)</script><x y='";
-    let mut entries: Vec<Entry> = split();
+    let mut entries: Vec<Entry> = partition_history();
     for entry in &mut entries {
         entry.process = if entry.process == "nemesis" { "nemesis" } else { hostile }.to_owned();
         entry.process += if entry.process == "nemesis" { "" } else { &entry.f };
@@ -188,7 +187,7 @@ fn hostile_names_stay_text_wherever_they_stand() {
 }
 
 #[test]
-fn a_history_of_nothing_has_a_page_and_is_unknown() {
+fn empty_history_renders_as_inconclusive() {
     let only_a_fault = script::history(r#"nemesis kill {"phase":"begin"} node=1"#);
     for entries in [Vec::new(), only_a_fault] {
         let report = report("nothing", &entries);

@@ -1,11 +1,11 @@
 use quorate_jepsen::history::Entry;
 use quorate_jepsen::report::text::{LINES_MAX, text};
 
-use super::{report, script, split};
+use super::{partition_history, report, script};
 
 #[test]
-fn a_report_reads_like_this() {
-    let shown = text(&report("split.jsonl", &split()));
+fn text_report_matches_the_snapshot() {
+    let rendered = text(&report("split.jsonl", &partition_history()));
 
     let expected = "\
 VIOLATED: split.jsonl
@@ -32,11 +32,11 @@ ERRORS
         1 fail 503 (n1)
         1 info timeout (n3)
 ";
-    assert_eq!(shown, expected);
+    assert_eq!(rendered, expected);
 }
 
 #[test]
-fn a_report_of_much_is_still_short_and_obeyed_by_no_terminal() {
+fn large_report_is_short_and_has_no_control_characters() {
     let mut lines = String::new();
     for number in 0..400 {
         let node = number % 12;
@@ -53,16 +53,16 @@ fn a_report_of_much_is_still_short_and_obeyed_by_no_terminal() {
         entry.error = entry.error.take().map(|error| format!("{error}\u{1b}[2J\n\u{7}"));
     }
 
-    let shown = text(&report("much\u{1b}]0;title", &entries));
+    let rendered = text(&report("much\u{1b}]0;title", &entries));
 
-    assert!(shown.lines().count() < LINES_MAX, "{}:\n{shown}", shown.lines().count());
-    assert!(shown.lines().all(|line| line.chars().count() <= 100));
-    assert!(shown.chars().all(|letter| letter == '\n' || !letter.is_control()));
+    assert!(rendered.lines().count() < LINES_MAX, "{}:\n{rendered}", rendered.lines().count());
+    assert!(rendered.lines().all(|line| line.chars().count() <= 100));
+    assert!(rendered.chars().all(|character| character == '\n' || !character.is_control()));
 }
 
 #[test]
-fn a_report_of_nothing_says_so() {
-    let shown = text(&report("empty", &[]));
+fn empty_history_is_reported_as_unknown() {
+    let rendered = text(&report("empty", &[]));
 
-    assert!(shown.starts_with("unknown: empty\n0.0 s; calls: 0, processes: 0, nodes: 0"));
+    assert!(rendered.starts_with("unknown: empty\n0.0 s; calls: 0, processes: 0, nodes: 0"));
 }

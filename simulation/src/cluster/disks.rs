@@ -7,57 +7,59 @@ use quorate::node::Node;
 use quorate::store::{DiskCondition, DiskDirectories, Family};
 use quorate::types::NodeId;
 
-use super::{Cluster, LOOK_AGAIN};
-use crate::bays::Bays;
+use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};
+use crate::mounts::SimMounts;
 
 /// The path of the data directory on every machine.
-const HOME: &str = "/data";
+const DATA_DIRECTORY: &str = "/data";
 
 /// The number of additional disks that faults can affect. A machine with at most this many also
 /// stores blobs in its data directory, so that one disk always remains.
-const BAYS_STRUCK: u8 = 2;
+const FAULTY_DISKS_MAX: u8 = 2;
 
-fn folder_of(fault: Fault) -> String {
-    Bays::name(u8::try_from(fault.amount).unwrap_or_default() % BAYS_STRUCK)
+fn mount_path(fault: Fault) -> String {
+    SimMounts::name(u8::try_from(fault.amount).unwrap_or_default() % FAULTY_DISKS_MAX)
 }
 
 impl Cluster {
     /// Returns the disk configuration for the nodes.
-    pub(super) fn folders(&self) -> DiskDirectories {
-        let mut named: Vec<String> = (0..self.options.bays).map(Bays::name).collect();
-        named.extend((1..=BAYS_STRUCK).contains(&self.options.bays).then(|| HOME.to_owned()));
-        DiskDirectories { home: HOME.to_owned(), named }
+    pub(super) fn disk_directories(&self) -> DiskDirectories {
+        let mut named: Vec<String> = (0..self.options.bays).map(SimMounts::name).collect();
+        named.extend(
+            (1..=FAULTY_DISKS_MAX).contains(&self.options.bays).then(|| DATA_DIRECTORY.to_owned()),
+        );
+        DiskDirectories { home: DATA_DIRECTORY.to_owned(), named }
     }
 
-    pub(super) fn strike_bay(&self, fault: Fault) {
-        let folder = folder_of(fault);
+    pub(super) fn inject_disk_fault(&self, fault: Fault) {
+        let path = mount_path(fault);
         match fault.kind {
             Kind::BayFails => self.with_machine(fault.node, |machine| {
-                if let Some(disk) = machine.bays.disk(&folder) {
+                if let Some(disk) = machine.extra_disks.disk(&path) {
                     disk.fail_syncs(1);
                 }
             }),
             Kind::BayLost => self.with_machine(fault.node, |machine| {
-                drop(machine.bays.pull(&folder, &machine.power));
+                drop(machine.extra_disks.pull(&path, &machine.power));
             }),
-            _ => self.as_operator(fault.node, folder, Order::Retire),
+            _ => self.as_operator(fault.node, path, DiskCommand::Retire),
         }
     }
 
     /// Tries to return the disk to service, as an operator would. The node rejects this unless the
     /// disk is lost or retired.
-    pub(super) fn relieve_bay(&self, fault: Fault) {
-        self.as_operator(fault.node, folder_of(fault), Order::Replace);
+    pub(super) fn recover_disk(&self, fault: Fault) {
+        self.as_operator(fault.node, mount_path(fault), DiskCommand::Replace);
     }
 
-    fn as_operator(&self, node: NodeId, folder: String, order: Order) {
+    fn as_operator(&self, node: NodeId, path: String, command: DiskCommand) {
         let Some(node) = self.node(node) else { return };
         let disks = node.blobs.segments().clone();
         let work = async move {
-            let _it_may_be_refused = match order {
-                Order::Retire => disks.retire(&folder).await,
-                Order::Replace => disks.replace(&folder).await,
+            let _may_be_rejected = match command {
+                DiskCommand::Retire => disks.retire(&path).await,
+                DiskCommand::Replace => disks.replace(&path).await,
             };
         };
         node.seams.tasks.spawn("operator", Box::pin(work)).detach();
@@ -66,27 +68,27 @@ impl Cluster {
     /// Waits until all recoverable data has been moved off failed and retiring disks.
     ///
     /// # Errors
-    /// Returns an error if data remains on such a disk after `patience`.
-    pub async fn until_disks_are_emptied(&self, patience: Duration) -> anyhow::Result<()> {
-        let until = self.world.time().elapsed() + patience;
-        for node in self.all_up(patience).await? {
+    /// Returns an error if data remains on such a disk after `timeout`.
+    pub async fn until_disks_are_emptied(&self, timeout: Duration) -> anyhow::Result<()> {
+        let until = self.world.time().elapsed() + timeout;
+        for node in self.all_up(timeout).await? {
             let disks = node.blobs.segments();
             while !disks.to_empty().is_empty() {
                 let is_late = self.world.time().elapsed() >= until;
                 // Extents that no object record references are freed only after the purge lag.
-                let may_keep_orphans = is_late && self.options.repair.purge_lag > patience;
-                if may_keep_orphans && self.lacks_only_what_nobody_has(&node).await? {
+                let may_keep_orphans = is_late && self.options.repair.purge_lag > timeout;
+                if may_keep_orphans && self.only_unrecoverable_extents_remain(&node).await? {
                     break;
                 }
                 if is_late {
                     let mut left = disks.facts();
                     left.retain(|disk| disk.condition > DiskCondition::Retired);
                     bail!(
-                        "after {patience:?}, {} has not drained these disks: {left:?}",
+                        "after {timeout:?}, {} has not drained these disks: {left:?}",
                         node.settings.name
                     );
                 }
-                self.world.time().sleep(LOOK_AGAIN * 10).await;
+                self.world.time().sleep(POLL_INTERVAL * 10).await;
             }
         }
         Ok(())
@@ -95,7 +97,7 @@ impl Cluster {
     /// Returns whether all extents left on a node's failed disks were requested from every peer
     /// without success. Such a disk may have held the only replica of a failed PUT. If an object
     /// record references the extent, the reads of the audit fail.
-    async fn lacks_only_what_nobody_has(&self, node: &Node) -> anyhow::Result<bool> {
+    async fn only_unrecoverable_extents_remain(&self, node: &Node) -> anyhow::Result<bool> {
         for partition in node.coordinator.layout()?.partitions().iter() {
             if node.blobs.fetcher().has_recoverable_backlog(partition).await? {
                 return Ok(false);
@@ -109,7 +111,7 @@ impl Cluster {
 }
 
 #[derive(Clone, Copy)]
-enum Order {
+enum DiskCommand {
     Retire,
     Replace,
 }

@@ -2,8 +2,8 @@
 //! persist across node restarts.
 
 mod disks;
-mod hazards;
-mod members;
+mod fault_injection;
+mod membership;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,29 +25,29 @@ use quorate::store::{Disk, Family};
 use quorate::types::{ByteCount, Code, DiskId, NodeId, Zone};
 use serde::{Deserialize, Serialize};
 
-use crate::bays::Bays;
 use crate::coverage::Coverage;
 use crate::disk::SimDisk;
 use crate::entropy::Seed;
 use crate::meta::MemMeta;
+use crate::mounts::SimMounts;
 use crate::power::Power;
 use crate::trace::Event;
 use crate::world::{SimNode, World};
 
-use members::Census;
+use membership::MemberTracker;
 
 /// The interval at which wait loops check their condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The share of node crashes, per 1,000, that are power failures. The others are process kills.
-const POWER_CUTS: u16 = 700;
+const POWER_FAILURE_PERMILLE: u16 = 700;
 
 /// The share of boots, per 1,000, that lose power during a storage operation when power is
 /// unreliable.
-const SHORT_LIVES: u16 = 500;
+const INTERRUPTED_BOOT_PERMILLE: u16 = 500;
 
 /// The maximum number of storage operations before such a boot loses power.
-const SHORT_LIFE_STEPS: u64 = 400;
+const INTERRUPTED_BOOT_STEPS_MAX: u64 = 400;
 
 /// The configuration of a simulated cluster.
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +117,7 @@ impl Default for ClusterOptions {
 /// Whether machines lose power spontaneously.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Mains {
+pub enum PowerMode {
     /// Power stays on until a node is crashed explicitly.
     Steady,
     /// Some boots lose power during a storage operation.
@@ -128,7 +128,7 @@ pub enum Mains {
 struct Machine {
     disk: SimDisk,
     segments: SimDisk,
-    bays: Bays,
+    extra_disks: SimMounts,
     meta: MemMeta,
     power: Power,
     boots: u64,
@@ -141,28 +141,28 @@ struct Machine {
 struct Storage {
     disk: SimDisk,
     segments: SimDisk,
-    bays: Bays,
+    extra_disks: SimMounts,
     meta: MemMeta,
 }
 
 /// A callback that receives each started node and its simulated dependencies.
-pub type Started = Box<dyn Fn(&Arc<Node>, &SimNode) + Send + Sync>;
+pub type StartCallback = Box<dyn Fn(&Arc<Node>, &SimNode) + Send + Sync>;
 
 /// Production nodes running on the machines of a world.
 pub struct Cluster {
     world: Arc<World>,
     options: ClusterOptions,
     seed: Seed,
-    mains: Mutex<Mains>,
+    power_mode: Mutex<PowerMode>,
     machines: Mutex<BTreeMap<NodeId, Machine>>,
     failures: Mutex<Vec<String>>,
     /// The probes and crash points that the nodes have reached.
     coverage: Coverage,
     /// Nodes that were killed at a crash point. They are dropped later, when their code is no
     /// longer on the stack.
-    fallen: Mutex<Vec<Arc<Node>>>,
-    started: Started,
-    census: Census,
+    crashed_nodes: Mutex<Vec<Arc<Node>>>,
+    started: StartCallback,
+    member_tracker: MemberTracker,
 }
 
 impl Cluster {
@@ -173,7 +173,7 @@ impl Cluster {
     pub fn new(
         world: &Arc<World>,
         options: ClusterOptions,
-        started: Started,
+        started: StartCallback,
     ) -> anyhow::Result<Arc<Self>> {
         let seed = world.seed().of("cluster");
         let mut machines = BTreeMap::new();
@@ -184,13 +184,13 @@ impl Cluster {
             world: Arc::clone(world),
             options,
             seed,
-            mains: Mutex::new(Mains::Steady),
+            power_mode: Mutex::new(PowerMode::Steady),
             machines: Mutex::new(machines),
             failures: Mutex::default(),
             coverage: Coverage::default(),
-            fallen: Mutex::default(),
+            crashed_nodes: Mutex::default(),
             started,
-            census: Census::default(),
+            member_tracker: MemberTracker::default(),
         });
         cluster.listen();
         Ok(cluster)
@@ -198,9 +198,9 @@ impl Cluster {
 
     /// Sets the power reliability for later boots. Switching to steady power also cancels the
     /// scheduled failures of running machines.
-    pub fn set_mains(&self, mains: Mains) {
-        *self.mains.lock() = mains;
-        if mains == Mains::Steady {
+    pub fn set_mains(&self, power_mode: PowerMode) {
+        *self.power_mode.lock() = power_mode;
+        if power_mode == PowerMode::Steady {
             self.machines.lock().values().for_each(|machine| machine.power.hold());
         }
     }
@@ -209,15 +209,16 @@ impl Cluster {
     /// crashed first. Startup is complete when [`Cluster::node`] returns the node.
     pub fn start(self: &Arc<Self>, node: NodeId) {
         self.crash(node);
-        let (Some(seams), Some(sim)) = (self.disks(node), self.world.boot(node)) else {
+        let (Some(dependencies), Some(sim)) = (self.next_boot_storage(node), self.world.boot(node))
+        else {
             return;
         };
         let cluster = Arc::clone(self);
         let tasks = Arc::clone(&sim.tasks);
         let start = async move {
-            match cluster.bring_up(&sim, seams).await {
-                Ok(node) => cluster.is_up(&node, &sim),
-                Err(error) => cluster.did_not_start(sim.node, &error),
+            match cluster.start_node(&sim, dependencies).await {
+                Ok(node) => cluster.on_started(&node, &sim),
+                Err(error) => cluster.on_start_failed(sim.node, &error),
             }
         };
         tasks.spawn("start of a node", Box::pin(start)).detach();
@@ -226,8 +227,8 @@ impl Cluster {
     /// Crashes a node immediately. Does nothing if the node is not running.
     pub fn crash(&self, node: NodeId) {
         self.world.crash(node);
-        let fallen = std::mem::take(&mut *self.fallen.lock());
-        drop(fallen);
+        let crashed_nodes = std::mem::take(&mut *self.crashed_nodes.lock());
+        drop(crashed_nodes);
         let ended = self.machines.lock().get_mut(&node).and_then(|machine| machine.node.take());
         // The node is dropped outside the lock.
         drop(ended);
@@ -242,14 +243,14 @@ impl Cluster {
         self.crash(node);
         let mut machines = self.machines.lock();
         let machine = machines.get_mut(&node).context("the machine does not exist")?;
-        let life = self.seed.of("wiped").of(&node.to_string()).with(machine.boots);
+        let boot_seed = self.seed.of("wiped").of(&node.to_string()).with(machine.boots);
         // Power is restored to read the identity, which peers would remember even if this machine
         // lost power.
-        machine.survive(life, Power::steady());
-        let folder: Arc<dyn Disk> = Arc::new(machine.disk.clone());
-        let known = Identity::peek(&folder)?.context("the machine was never started")?;
+        machine.recover_storage(boot_seed, Power::steady());
+        let directory: Arc<dyn Disk> = Arc::new(machine.disk.clone());
+        let known = Identity::peek(&directory)?.context("the machine was never started")?;
         let mut disk = *node.as_bytes();
-        disk[8..].copy_from_slice(&life.0.to_le_bytes());
+        disk[8..].copy_from_slice(&boot_seed.0.to_le_bytes());
         let cluster = known.cluster.context("the node has not joined a cluster yet")?;
         // No peer can know a later liveness timestamp than the one on the node's own disk.
         let alive = LivenessMarkerStore::open(Arc::new(machine.meta.clone()))?.last();
@@ -257,7 +258,7 @@ impl Cluster {
             FormerMember { cluster, node, boot: known.boot, alive, liveness: Liveness::Down };
         let boots = machine.boots;
         let identity = Identity::re_entering(&member, DiskId::from_bytes(disk));
-        *machine = Machine::with(identity, self.options.bays)?;
+        *machine = Machine::with_identity(identity, self.options.bays)?;
         member.continue_signs(Arc::new(machine.meta.clone()), UnixMillis(0))?;
         machine.boots = boots;
         self.world.trace().record(Event::at(node, "fault", boots, "wiped"));
@@ -265,45 +266,45 @@ impl Cluster {
     }
 
     /// Returns the storage for the next boot, with the data that survived the previous boot.
-    fn disks(&self, node: NodeId) -> Option<Storage> {
+    fn next_boot_storage(&self, node: NodeId) -> Option<Storage> {
         let mut machines = self.machines.lock();
         let machine = machines.get_mut(&node)?;
-        let life = self.seed.of(&node.to_string()).with(machine.boots);
-        let short = *self.mains.lock() == Mains::Unsteady
-            && life.of("short").happens(SHORT_LIVES)
+        let boot_seed = self.seed.of(&node.to_string()).with(machine.boots);
+        let interrupted = *self.power_mode.lock() == PowerMode::Unsteady
+            && boot_seed.of("short").happens(INTERRUPTED_BOOT_PERMILLE)
             && machine.boots > 0;
-        let power = if short {
-            Power::cut_after(life.of("steps").between(0, SHORT_LIFE_STEPS))
+        let power = if interrupted {
+            Power::cut_after(boot_seed.of("steps").between(0, INTERRUPTED_BOOT_STEPS_MAX))
         } else {
             Power::steady()
         };
-        machine.survive(life, power);
+        machine.recover_storage(boot_seed, power);
         Some(Storage {
             disk: machine.disk.clone(),
             segments: machine.segments.clone(),
-            bays: machine.bays.clone(),
+            extra_disks: machine.extra_disks.clone(),
             meta: machine.meta.clone(),
         })
     }
 
-    async fn bring_up(
+    async fn start_node(
         &self,
         sim: &SimNode,
-        Storage { disk, segments, bays, meta }: Storage,
+        Storage { disk, segments, extra_disks, meta }: Storage,
     ) -> Result<Arc<Node>, StartError> {
-        let seams = NodeEnvironment {
+        let dependencies = NodeEnvironment {
             clock: sim.clock.clone(),
             entropy: sim.entropy.clone(),
             tasks: sim.tasks.clone(),
             disk: Arc::new(disk),
             segments: Arc::new(segments),
-            mounts: Arc::new(bays),
+            mounts: Arc::new(extra_disks),
             meta: Arc::new(meta),
         };
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let foundation = StoredState::lay(seams).await?;
+        let foundation = StoredState::lay(dependencies).await?;
         sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn FrameMetadata>);
         let keeping = self.options.code.map(RedundancyScheme::Coded);
         let class = keeping.map(|keeping| (StorageClass::Standard, keeping));
@@ -312,7 +313,7 @@ impl Cluster {
             zone: Zone::new("simulated"),
             capacity: self.capacity(sim.node),
             capacity_is_limit: false,
-            disks: self.folders(),
+            disks: self.disk_directories(),
             secret: [7; 32],
             limits: self.options.limits,
             // The budget is small enough that some downloads run without read-ahead.
@@ -335,7 +336,7 @@ impl Cluster {
         ByteCount::gib(u64::from(!is_gateway))
     }
 
-    fn is_up(&self, node: &Arc<Node>, sim: &SimNode) {
+    fn on_started(&self, node: &Arc<Node>, sim: &SimNode) {
         if !self.world.is_up(sim.node) {
             // The node crashed during the last step of its startup.
             return;
@@ -347,20 +348,20 @@ impl Cluster {
         (self.started)(node, sim);
     }
 
-    fn did_not_start(&self, node: NodeId, error: &StartError) {
+    fn on_start_failed(&self, node: NodeId, error: &StartError) {
         // Startup is expected to fail after a power or disk failure. The next boot recovers from
         // the remaining data.
-        let (mut dark, mut failing) = (false, false);
+        let (mut powered_off, mut failing) = (false, false);
         self.with_machine(node, |machine| {
-            (dark, failing) = (machine.power.is_off(), machine.failing);
+            (powered_off, failing) = (machine.power.is_off(), machine.failing);
         });
-        if !dark {
+        if !powered_off {
             // A failed startup ends the process.
             self.world.crash(node);
         }
-        if !dark && !failing {
-            let what = format!("node {} failed to start from its disks: {error}", node.short());
-            self.failures.lock().push(what);
+        if !powered_off && !failing {
+            let failure = format!("node {} failed to start from its disks: {error}", node.short());
+            self.failures.lock().push(failure);
         }
     }
 
@@ -368,8 +369,8 @@ impl Cluster {
     /// delay. Runs until it is dropped.
     pub async fn tend(self: &Arc<Self>) {
         for round in 0_u64.. {
-            self.world.time().sleep(LOOK_AGAIN).await;
-            self.count_members();
+            self.world.time().sleep(POLL_INTERVAL).await;
+            self.refresh_members();
             for node in self.dark() {
                 self.world.trace().record(Event::at(node, "fault", round, "power cut"));
                 self.crash(node);
@@ -386,8 +387,8 @@ impl Cluster {
     #[must_use]
     pub fn dark(&self) -> Vec<NodeId> {
         let machines = self.machines.lock();
-        let dark = machines.iter().filter(|(_, machine)| machine.power.is_off());
-        dark.map(|(node, _)| *node).filter(|node| self.world.is_up(*node)).collect()
+        let powered_off = machines.iter().filter(|(_, machine)| machine.power.is_off());
+        powered_off.map(|(node, _)| *node).filter(|node| self.world.is_up(*node)).collect()
     }
 
     /// Returns a snapshot of all rows in a machine's metadata store.
@@ -404,11 +405,11 @@ impl Cluster {
         self.crash(node);
         if let Some(machine) = self.machines.lock().get_mut(&node) {
             machine.meta = MemMeta::holding(rows, machine.power.clone());
-            let folder: Arc<dyn Disk> = Arc::new(machine.disk.clone());
-            if let Ok(Some(known)) = Identity::peek(&folder)
+            let directory: Arc<dyn Disk> = Arc::new(machine.disk.clone());
+            if let Ok(Some(known)) = Identity::peek(&directory)
                 && known.outdated
             {
-                let _if_power_is_on = Identity { outdated: false, ..known }.save(&folder);
+                let _if_power_is_on = Identity { outdated: false, ..known }.save(&directory);
             }
         }
     }
@@ -422,30 +423,30 @@ impl Cluster {
     /// Waits until every member has started.
     ///
     /// # Errors
-    /// Returns an error if a member does not start within `patience`.
-    pub async fn all_up(&self, patience: Duration) -> anyhow::Result<Vec<Arc<Node>>> {
-        self.these_up(&self.members(), patience).await
+    /// Returns an error if a member does not start within `timeout`.
+    pub async fn all_up(&self, timeout: Duration) -> anyhow::Result<Vec<Arc<Node>>> {
+        self.these_up(&self.members(), timeout).await
     }
 
     /// Waits until all of `nodes` have started.
     ///
     /// # Errors
-    /// Returns an error if a node does not start within `patience`.
+    /// Returns an error if a node does not start within `timeout`.
     pub async fn these_up(
         &self,
         nodes: &[NodeId],
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<Vec<Arc<Node>>> {
-        let until = self.world.time().elapsed() + patience;
+        let until = self.world.time().elapsed() + timeout;
         loop {
             let up: Vec<Arc<Node>> = nodes.iter().filter_map(|node| self.node(*node)).collect();
             if up.len() == nodes.len() {
                 return Ok(up);
             }
             if self.world.time().elapsed() >= until {
-                bail!("{} of {} nodes are up after {patience:?}", up.len(), nodes.len());
+                bail!("{} of {} nodes are up after {timeout:?}", up.len(), nodes.len());
             }
-            self.world.time().sleep(LOOK_AGAIN).await;
+            self.world.time().sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -477,8 +478,8 @@ impl Cluster {
     /// Drops all nodes. Call this after the world has shut down.
     pub fn clear(&self) {
         quorate::env::probe::listen(None);
-        let fallen = std::mem::take(&mut *self.fallen.lock());
-        drop(fallen);
+        let crashed_nodes = std::mem::take(&mut *self.crashed_nodes.lock());
+        drop(crashed_nodes);
         let machines = std::mem::take(&mut *self.machines.lock());
         drop(machines);
     }
@@ -491,7 +492,7 @@ impl Cluster {
 }
 
 impl Machine {
-    fn new(node: NodeId, bays: u8) -> anyhow::Result<Self> {
+    fn new(node: NodeId, extra_disks: u8) -> anyhow::Result<Self> {
         let identity = Identity {
             format: 1,
             cluster: None,
@@ -501,36 +502,36 @@ impl Machine {
             rebuilding: false,
             outdated: false,
         };
-        Self::with(identity, bays)
+        Self::with_identity(identity, extra_disks)
     }
 
     /// Creates a machine whose disks contain only `identity`.
-    fn with(identity: Identity, bays: u8) -> anyhow::Result<Self> {
+    fn with_identity(identity: Identity, extra_disks: u8) -> anyhow::Result<Self> {
         let power = Power::steady();
         let disk = SimDisk::new(power.clone());
-        let folder: Arc<dyn Disk> = Arc::new(disk.clone());
-        identity.save(&folder)?;
+        let directory: Arc<dyn Disk> = Arc::new(disk.clone());
+        identity.save(&directory)?;
         let segments = SimDisk::new(power.clone());
         let meta = MemMeta::new(power.clone());
-        let bays = Bays::filled(bays, &power);
-        Ok(Self { disk, segments, bays, meta, power, boots: 0, failing: false, node: None })
+        let extra_disks = SimMounts::filled(extra_disks, &power);
+        Ok(Self { disk, segments, extra_disks, meta, power, boots: 0, failing: false, node: None })
     }
 
     /// Replaces the storage with the state that survives the end of the current boot.
-    fn survive(&mut self, life: Seed, power: Power) {
+    fn recover_storage(&mut self, boot_seed: Seed, power: Power) {
         let (disk, segments, meta) = (&self.disk, &self.segments, &self.meta);
-        let cut = self.power.was_cut() || life.of("end").happens(POWER_CUTS);
+        let cut = self.power.was_cut() || boot_seed.of("end").happens(POWER_FAILURE_PERMILLE);
         let (disk, segments, meta) = if cut {
             (
-                disk.crash(life.of("disk").0, power.clone()),
-                segments.crash(life.of("segments").0, power.clone()),
-                meta.crash(life.of("meta").0, power.clone()),
+                disk.crash(boot_seed.of("disk").0, power.clone()),
+                segments.crash(boot_seed.of("segments").0, power.clone()),
+                meta.crash(boot_seed.of("meta").0, power.clone()),
             )
         } else {
             (disk.kill(power.clone()), segments.kill(power.clone()), meta.kill(power.clone()))
         };
-        self.bays = self.bays.after(|name, disk| match cut {
-            true => disk.crash(life.of(name).0, power.clone()),
+        self.extra_disks = self.extra_disks.after(|name, disk| match cut {
+            true => disk.crash(boot_seed.of(name).0, power.clone()),
             false => disk.kill(power.clone()),
         });
         (self.disk, self.segments, self.meta, self.power) = (disk, segments, meta, power);

@@ -14,7 +14,7 @@ use quorate_simulation::shrink::shrink;
 use quorate_simulation::trace::TextLog;
 
 /// The maximum number of runs spent on shrinking a plan.
-const TRIALS: usize = 80;
+const SHRINK_RUNS_MAX: usize = 80;
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -27,7 +27,7 @@ pub(super) struct Arguments {
 
 /// Shrinks the plan of a failed seed, writes it to a replay file, and prints the commands that
 /// reproduce the failure.
-pub(super) fn tell(
+pub(super) fn report_failure(
     scenario: Scenario,
     seed: Seed,
     mutation: Option<Mutation>,
@@ -38,12 +38,12 @@ pub(super) fn tell(
     println!(
         "to reproduce: quorate-simulation --scenario {name} --seed {number} --seconds {seconds}"
     );
-    println!("shrinking the failing plan in at most {TRIALS} runs");
+    println!("shrinking the failing plan in at most {SHRINK_RUNS_MAX} runs");
     let plan = (scenario.draw)(seed, options.span);
     let quiet = RunOptions { text: TextLog::Off, ..options };
-    let small = shrink(&plan, TRIALS, |plan| {
-        let ran = mutations::run_plan(mutation, scenario, (seed, plan), quiet);
-        ran.map_or(true, |report| !report.violations.is_empty())
+    let small = shrink(&plan, SHRINK_RUNS_MAX, |plan| {
+        let result = mutations::run_plan(mutation, scenario, (seed, plan), quiet);
+        result.map_or(true, |report| !report.violations.is_empty())
     });
     println!("faults remaining after shrinking: {} of {}", small.faults.len(), plan.faults.len());
     for planned in &small.faults {

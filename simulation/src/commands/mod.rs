@@ -40,9 +40,9 @@ enum Command {
 
 /// A log prefix with the simulated time in seconds and the running node, in the same format as
 /// trace lines.
-struct WhenAndWhere;
+struct SimulatedTimePrefix;
 
-impl FormatTime for WhenAndWhere {
+impl FormatTime for SimulatedTimePrefix {
     fn format_time(&self, line: &mut Writer<'_>) -> std::fmt::Result {
         let when = WorldTime::of_this_thread().map(|time| time.elapsed()).unwrap_or_default();
         let node = running_node().map(|node| node.short()).unwrap_or_default();
@@ -54,15 +54,15 @@ impl FormatTime for WhenAndWhere {
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(filter) = arguments.log {
         let format =
-            tracing_subscriber::fmt().with_timer(WhenAndWhere).with_writer(std::io::stderr);
+            tracing_subscriber::fmt().with_timer(SimulatedTimePrefix).with_writer(std::io::stderr);
         format.with_ansi(std::io::stderr().is_terminal()).with_env_filter(filter).init();
     }
-    let good = match arguments.command {
+    let passed = match arguments.command {
         None => seeds::run(&arguments.seeds)?,
         Some(Command::Replay(arguments)) => failure::replay(&arguments)?,
         Some(Command::Mutations(arguments)) => mutations::run(&arguments)?,
     };
-    Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the named scenario, or all scenarios if `name` is `None`.

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use quorate::env::mutation::Mutation;
-use quorate_simulation::mutations::{self, Entry, Finder, Search, TABLE, TestName, Trial, Verdict};
+use quorate_simulation::mutations::{
+    self, Detector, Entry, SeedRange, TABLE, TestName, Trial, Verdict,
+};
 
 use super::sweep::STACK_BYTES;
 
@@ -47,11 +49,11 @@ pub(super) struct Arguments {
 }
 
 /// The result of checking one bug.
-enum Found {
+enum Detection {
     /// The bug was detected.
-    Yes,
+    Detected,
     /// The check did not detect the bug, or it also fails without the bug.
-    No,
+    Missed,
     /// The time limit expired before the check started.
     NotRun,
 }
@@ -76,18 +78,18 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
     let mut entries: Vec<&Entry> = TABLE
         .iter()
         .filter(|entry| only.is_none_or(|only| only == entry.mutation))
-        .filter(|entry| !(arguments.no_tests && matches!(entry.finder, Finder::Test(_))))
+        .filter(|entry| !(arguments.no_tests && matches!(entry.finder, Detector::Test(_))))
         .collect();
     entries.sort_by_key(|entry| entry.seconds);
-    let began = Instant::now();
-    let until = arguments.within.map(|seconds| began + Duration::from_secs(seconds));
+    let started = Instant::now();
+    let until = arguments.within.map(|seconds| started + Duration::from_secs(seconds));
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = if arguments.jobs == 0 { cores } else { arguments.jobs };
     let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
         while let Some(entry) = entries.get(next.fetch_add(1, Ordering::Relaxed)) {
             let found = match until {
-                Some(until) if Instant::now() >= until => Ok(Found::NotRun),
+                Some(until) if Instant::now() >= until => Ok(Detection::NotRun),
                 _ => verify(entry),
             };
             let mut results = results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -103,13 +105,13 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
     let (mut found, mut missed, mut not_run) = (0, Vec::new(), Vec::new());
     for (name, result) in results.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
         match result.with_context(|| format!("cannot check planted bug {name}"))? {
-            Found::Yes => found += 1,
-            Found::No => missed.push(name),
-            Found::NotRun => not_run.push(name),
+            Detection::Detected => found += 1,
+            Detection::Missed => missed.push(name),
+            Detection::NotRun => not_run.push(name),
         }
     }
-    let took = began.elapsed().as_secs();
-    println!("\n{found} of {} planted bugs detected in {took} s", Mutation::ALL.len());
+    let elapsed = started.elapsed().as_secs();
+    println!("\n{found} of {} planted bugs detected in {elapsed} s", Mutation::ALL.len());
     if !not_run.is_empty() {
         println!("skipped because of the time limit: {}", not_run.join(", "));
     }
@@ -119,50 +121,50 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
     Ok(missed.is_empty() && found > 0)
 }
 
-fn verify(entry: &Entry) -> anyhow::Result<Found> {
+fn verify(entry: &Entry) -> anyhow::Result<Detection> {
     match entry.finder {
-        Finder::Seeds(search) => verify_seeds(entry.mutation, search),
-        Finder::Test(test) => verify_test(entry.mutation, test),
+        Detector::Seeds(search) => verify_seeds(entry.mutation, search),
+        Detector::Test(test) => verify_test(entry.mutation, test),
     }
 }
 
 /// Runs seeds until one detects the bug.
-fn verify_seeds(mutation: Mutation, search: Search) -> anyhow::Result<Found> {
-    let Search { scenario, first, last, seconds } = search;
-    let (name, began) = (mutation.name(), Instant::now());
+fn verify_seeds(mutation: Mutation, search: SeedRange) -> anyhow::Result<Detection> {
+    let SeedRange { scenario, first, last, seconds } = search;
+    let (name, started) = (mutation.name(), Instant::now());
     for seed in first..=last {
-        let verdict = mutations::judge(mutation, Trial { scenario, seed, seconds })?;
-        let took = began.elapsed().as_secs_f64();
-        let place = format!("{scenario:<8} {seed:>3}  {took:>6.1} s ");
+        let verdict = mutations::evaluate(mutation, Trial { scenario, seed, seconds })?;
+        let elapsed = started.elapsed().as_secs_f64();
+        let label = format!("{scenario:<8} {seed:>3}  {elapsed:>6.1} s ");
         match verdict {
-            Verdict::Caught(what) => {
-                println!("{name:<22} {place} {what}");
-                return Ok(Found::Yes);
+            Verdict::Caught(violation) => {
+                println!("{name:<22} {label} {violation}");
+                return Ok(Detection::Detected);
             }
             Verdict::Survived => {}
-            Verdict::Unclean(what) => {
-                println!("{name:<22} {place} ALSO FAILS WITHOUT THE BUG  {what}");
-                return Ok(Found::No);
+            Verdict::Unclean(violation) => {
+                println!("{name:<22} {label} ALSO FAILS WITHOUT THE BUG  {violation}");
+                return Ok(Detection::Missed);
             }
         }
     }
     println!("{name:<22} {scenario:<8} SURVIVED seeds {first} to {last}");
-    Ok(Found::No)
+    Ok(Detection::Missed)
 }
 
 /// Checks that a test fails with the bug and passes without it.
-fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Found> {
-    let (bug, began) = (mutation.name(), Instant::now());
+fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Detection> {
+    let (bug, started) = (mutation.name(), Instant::now());
     let failed = run_test(test, Some(bug))?.contains(&format!("test {} ... FAILED", test.name));
     let passes = run_test(test, None)?.contains(&format!("test {} ... ok", test.name));
-    let took = began.elapsed().as_secs_f64();
+    let elapsed = started.elapsed().as_secs_f64();
     let verdict = match (failed, passes) {
         (true, true) => "fails with the bug and passes without it",
         (false, _) => "DOES NOT FAIL with the bug",
         (true, false) => "DOES NOT PASS without the bug",
     };
-    println!("{bug:<22} {:<13} {took:>6.1} s  {}: {verdict}", test.target, test.name);
-    Ok(if failed && passes { Found::Yes } else { Found::No })
+    println!("{bug:<22} {:<13} {elapsed:>6.1} s  {}: {verdict}", test.target, test.name);
+    Ok(if failed && passes { Detection::Detected } else { Detection::Missed })
 }
 
 /// Runs one test and returns its standard output.
@@ -180,13 +182,13 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
     if let Some(bug) = bug {
         command.env("QUORATE_PLANT", bug);
     }
-    let ran = command.output().context("cannot run cargo")?;
-    let told = String::from_utf8_lossy(&ran.stdout).into_owned();
-    if !told.contains(&format!("test {} ... ", test.name)) {
-        let why = String::from_utf8_lossy(&ran.stderr);
-        bail!("test {} in target {} did not run: {why}", test.name, test.target);
+    let output = command.output().context("cannot run cargo")?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !stdout.contains(&format!("test {} ... ", test.name)) {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("test {} in target {} did not run: {stderr}", test.name, test.target);
     }
-    Ok(told)
+    Ok(stdout)
 }
 
 /// Searches for the first seed that detects a bug.
@@ -197,26 +199,26 @@ fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Resu
             // This scenario runs no production code.
             continue;
         }
-        let began = Instant::now();
-        let place = scenario.name;
+        let started = Instant::now();
+        let label = scenario.name;
         for seed in arguments.first..arguments.first + seeds {
-            let verdict = mutations::judge(mutation, Trial { scenario: place, seed, seconds })?;
-            let took = began.elapsed().as_secs_f64();
+            let verdict = mutations::evaluate(mutation, Trial { scenario: label, seed, seconds })?;
+            let elapsed = started.elapsed().as_secs_f64();
             match verdict {
-                Verdict::Caught(what) => {
-                    println!("{name:<22} {place:<8} seed {seed:>4} {took:>6.1} s  {what}");
+                Verdict::Caught(violation) => {
+                    println!("{name:<22} {label:<8} seed {seed:>4} {elapsed:>6.1} s  {violation}");
                     return Ok(true);
                 }
-                Verdict::Unclean(what) => {
+                Verdict::Unclean(violation) => {
                     println!(
-                        "{name:<22} {place:<8} seed {seed:>4} ALSO FAILS WITHOUT THE BUG  {what}"
+                        "{name:<22} {label:<8} seed {seed:>4} ALSO FAILS WITHOUT THE BUG  {violation}"
                     );
                 }
                 Verdict::Survived => {}
             }
         }
-        let took = began.elapsed().as_secs_f64();
-        println!("{name:<22} {place:<8} not detected; seeds tried: {seeds} {took:>6.1} s");
+        let elapsed = started.elapsed().as_secs_f64();
+        println!("{name:<22} {label:<8} not detected; seeds tried: {seeds} {elapsed:>6.1} s");
     }
     Ok(false)
 }

@@ -74,25 +74,26 @@ fn run_seeds(
     arguments: &Arguments,
 ) -> anyhow::Result<Totals> {
     println!("scenario {}: {}", scenario.name, scenario.about);
-    let (first, count) = arguments.seed.map_or((arguments.first, arguments.seeds), |one| (one, 1));
+    let (first, count) =
+        arguments.seed.map_or((arguments.first, arguments.seeds), |run_one| (run_one, 1));
     let text = if arguments.verbose { TextLog::On } else { TextLog::Off };
     let options = RunOptions { span: Duration::from_secs(arguments.seconds), text };
-    let one = |seed: Seed| {
+    let run_one = |seed: Seed| {
         let report = mutations::run_with(mutation, scenario, seed, options)?;
         if arguments.twice {
-            again_alike(mutation, scenario, options, &report)?;
+            check_determinism(mutation, scenario, options, &report)?;
         }
         Ok(report)
     };
     let seeds = first..first.saturating_add(count);
-    let totals = sweep::run(scenario.name, seeds, arguments.jobs, &one, &mut print)?;
+    let totals = sweep::run(scenario.name, seeds, arguments.jobs, &run_one, &mut print)?;
     if let (Some(&(_, seed)), false) = (totals.failed.first(), arguments.no_shrink) {
-        failure::tell(scenario, Seed(seed), mutation, options)?;
+        failure::report_failure(scenario, Seed(seed), mutation, options)?;
     }
     Ok(totals)
 }
 
-fn again_alike(
+fn check_determinism(
     mutation: Option<Mutation>,
     scenario: Scenario,
     options: RunOptions,
@@ -101,10 +102,10 @@ fn again_alike(
     let quiet = RunOptions { text: TextLog::Off, ..options };
     let second = mutations::run_with(mutation, scenario, first.seed, quiet)?;
     if second.trace != first.trace {
-        let parted = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
-        let place = parted.take_while(|(one, other)| one == other).count();
+        let checkpoints = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
+        let matching = checkpoints.take_while(|(one, other)| one == other).count();
         bail!(
-            "seed {} is not deterministic: the runs diverge after event {place}000",
+            "seed {} is not deterministic: the runs diverge after event {matching}000",
             first.seed.0
         );
     }
@@ -122,8 +123,8 @@ pub(super) fn print(report: &Report) {
         report.trace.hash,
         report.trace.events,
         report.trace.simulated.as_secs_f64(),
-        sweep::words(&report.operations),
-        sweep::words(&report.faults()),
+        sweep::format_counts(&report.operations),
+        sweep::format_counts(&report.faults()),
     );
     for violation in &report.violations {
         println!("  VIOLATION {violation}");

@@ -14,7 +14,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::scenario::Report;
 
 /// The interval between progress lines.
-const TOLD_EVERY: Duration = Duration::from_secs(15);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The thread stack size, which is enough for the deeply nested futures of a seven-node cluster.
 pub(super) const STACK_BYTES: usize = 16 << 20;
@@ -25,11 +25,11 @@ pub(super) struct Totals {
     seeds: u64,
     events: u64,
     simulated: Duration,
-    took: Duration,
+    elapsed: Duration,
     faults: Counts,
     operations: Counts,
-    passed: Counts,
-    died: Counts,
+    hits: Counts,
+    crashes: Counts,
     /// The scenarios and seeds that failed.
     pub(super) failed: Vec<(&'static str, u64)>,
 }
@@ -41,8 +41,8 @@ impl Totals {
         self.simulated += report.trace.simulated;
         add(&mut self.faults, &report.faults());
         add(&mut self.operations, &report.operations);
-        add(&mut self.passed, &report.passed);
-        add(&mut self.died, &report.died);
+        add(&mut self.hits, &report.passed);
+        add(&mut self.crashes, &report.died);
         if !report.violations.is_empty() {
             self.failed.push((scenario, report.seed.0));
         }
@@ -53,17 +53,17 @@ impl Totals {
         self.seeds += other.seeds;
         self.events += other.events;
         self.simulated += other.simulated;
-        self.took += other.took;
+        self.elapsed += other.elapsed;
         add(&mut self.faults, &other.faults);
         add(&mut self.operations, &other.operations);
-        add(&mut self.passed, &other.passed);
-        add(&mut self.died, &other.died);
+        add(&mut self.hits, &other.hits);
+        add(&mut self.crashes, &other.crashes);
         self.failed.extend(other.failed);
     }
 
-    fn pace(&self) -> String {
+    fn summary(&self) -> String {
         let hours = self.simulated.as_secs_f64() / 3_600.0;
-        let minutes = self.took.as_secs_f64().max(0.001) / 60.0;
+        let minutes = self.elapsed.as_secs_f64().max(0.001) / 60.0;
         format!(
             "seeds: {}, events: {}, simulated hours: {hours:.2} ({:.2} per minute), failed: {}",
             self.seeds,
@@ -75,22 +75,22 @@ impl Totals {
 
     /// Prints the totals and the coverage report.
     pub(super) fn print(&self) {
-        println!("\ntotal: {}", self.pace());
-        println!("operations  {}", words(&self.operations));
-        println!("faults      {}", words(&self.faults));
-        println!("crashed at  {}", words(&self.died));
+        println!("\ntotal: {}", self.summary());
+        println!("operations  {}", format_counts(&self.operations));
+        println!("faults      {}", format_counts(&self.faults));
+        println!("crashed at  {}", format_counts(&self.crashes));
         let reached: Counts = self
-            .passed
+            .hits
             .iter()
             .filter(|(name, _)| MARKS.contains(name))
             .map(|(name, count)| (*name, *count))
             .collect();
-        println!("reached     {}", words(&reached));
+        println!("reached     {}", format_counts(&reached));
         let missed = |all: &[&'static str], seen: &Counts| -> Vec<&'static str> {
             all.iter().copied().filter(|name| !seen.contains_key(name)).collect()
         };
-        println!("NOT REACHED {}", list(&missed(MARKS, &self.passed)));
-        println!("NO CRASH AT {}", list(&missed(POINTS, &self.died)));
+        println!("NOT REACHED {}", list(&missed(MARKS, &self.hits)));
+        println!("NO CRASH AT {}", list(&missed(POINTS, &self.crashes)));
         for (scenario, seed) in &self.failed {
             println!("FAILED      --scenario {scenario} --seed {seed}");
         }
@@ -108,12 +108,13 @@ fn add(sums: &mut Counts, counts: &Counts) {
 }
 
 /// Formats counters as a comma-separated list.
-pub(super) fn words(counts: &Counts) -> String {
-    let words: Vec<String> = counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
-    words.join(", ")
+pub(super) fn format_counts(counts: &Counts) -> String {
+    let format_counts: Vec<String> =
+        counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
+    format_counts.join(", ")
 }
 
-/// Runs `one` for each seed and passes the reports to `show` in seed order.
+/// Runs `run_one` for each seed and passes the reports to `show` in seed order.
 ///
 /// # Errors
 /// Returns the first error of any run, after all started runs have finished.
@@ -121,18 +122,18 @@ pub(super) fn run(
     scenario: &'static str,
     seeds: Range<u64>,
     jobs: usize,
-    one: &(dyn Fn(Seed) -> anyhow::Result<Report> + Sync),
+    run_one: &(dyn Fn(Seed) -> anyhow::Result<Report> + Sync),
     show: &mut dyn FnMut(&Report),
 ) -> anyhow::Result<Totals> {
     let count = seeds.end - seeds.start;
     let cores = thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = if jobs == 0 { cores } else { jobs };
     let next = AtomicU64::new(seeds.start);
-    let began = Instant::now();
+    let started = Instant::now();
     let mut totals = Totals::default();
-    let mut told = began;
+    let mut last_progress = started;
     let mut waiting: BTreeMap<u64, Report> = BTreeMap::new();
-    let mut upcoming = seeds.start;
+    let mut next_to_show = seeds.start;
     let mut failure = None;
     thread::scope(|scope| -> anyhow::Result<()> {
         let (sender, results) = mpsc::channel();
@@ -140,7 +141,7 @@ pub(super) fn run(
             let (sender, next, end) = (sender.clone(), &next, seeds.end);
             let work = move || loop {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end || sender.send((seed, one(Seed(seed)))).is_err() {
+                if seed >= end || sender.send((seed, run_one(Seed(seed)))).is_err() {
                     return;
                 }
             };
@@ -155,19 +156,19 @@ pub(super) fn run(
                     failure.get_or_insert(error);
                 }
             }
-            while let Some(report) = waiting.remove(&upcoming) {
+            while let Some(report) = waiting.remove(&next_to_show) {
                 show(&report);
                 totals.count(scenario, &report);
-                upcoming += 1;
+                next_to_show += 1;
             }
-            totals.took = began.elapsed();
-            if told.elapsed() >= TOLD_EVERY {
-                told = Instant::now();
-                println!("{scenario}: progress (target {count}): {}", totals.pace());
+            totals.elapsed = started.elapsed();
+            if last_progress.elapsed() >= PROGRESS_INTERVAL {
+                last_progress = Instant::now();
+                println!("{scenario}: progress (target {count}): {}", totals.summary());
             }
         }
         Ok(())
     })?;
-    println!("{scenario}: {}", totals.pace());
+    println!("{scenario}: {}", totals.summary());
     failure.map_or(Ok(totals), Err)
 }

@@ -14,7 +14,7 @@ use quorate::types::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::SimNetwork;
-use super::connection::{Connection, End, Way};
+use super::connection::{Connection, Direction, Endpoint};
 use crate::trace::Digest;
 
 /// The number of pieces buffered at each end of a channel before the sender blocks.
@@ -27,24 +27,24 @@ enum Frame {
     Piece(Bytes),
     Finish,
     /// The other side aborted the transfer, with its handler's error if there was one.
-    Broken(Option<HandlerError>),
+    Aborted(Option<HandlerError>),
 }
 
 /// A delivered frame, with the share of the connection's receive window that it occupies until it
 /// is read.
 type Arrival = (Frame, OwnedSemaphorePermit);
 
-type Verdict = oneshot::Receiver<Result<(), HandlerError>>;
+type HandlerResult = oneshot::Receiver<Result<(), HandlerError>>;
 
 /// One direction of a transfer, as seen by its delivery task.
-struct Pipe {
-    way: Way,
+struct Channel {
+    direction: Direction,
     service: ServiceId,
     connection: Arc<Connection>,
     outbox: mpsc::Receiver<Frame>,
     arrivals: mpsc::Sender<Arrival>,
     /// The result of the handler, if the sending side is a handler.
-    verdict: Option<Verdict>,
+    handler_result: Option<HandlerResult>,
 }
 
 struct SimBulkSender {
@@ -65,54 +65,63 @@ impl SimNetwork {
     /// handler starts when the header arrives.
     pub(super) fn open_bulk(
         self: &Arc<Self>,
-        (connection, way): (&Arc<Connection>, Way),
+        (connection, direction): (&Arc<Connection>, Direction),
         service: ServiceId,
         header: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> BulkStream {
-        let (tell, verdict) = oneshot::channel();
-        let (out, out_sender, out_receiver) = pipe(connection, way, service, None);
+        let (result_sender, handler_result) = oneshot::channel();
+        let (out, out_sender, out_receiver) = channel(connection, direction, service, None);
         let (back, back_sender, back_receiver) =
-            pipe(connection, way.reversed(), service, Some(verdict));
+            channel(connection, direction.reversed(), service, Some(handler_result));
         let network = Arc::clone(self);
-        let there = BulkStream { sender: back_sender, receiver: out_receiver };
+        let peer_stream = BulkStream { sender: back_sender, receiver: out_receiver };
         let begin = async move {
             let bytes = header.len();
-            if network.carry(&out.connection, way, bytes).await.is_err() {
+            if network.transmit(&out.connection, direction, bytes).await.is_err() {
                 return;
             }
-            network.arrived(&out.connection, way, service, (Digest::of(&header), "header"));
-            let ends = out.connection.ends(way);
-            if !network.start_handler((header, service, patience), ends, there, tell) {
+            network.trace_arrival(
+                &out.connection,
+                direction,
+                service,
+                (Digest::of(&header), "header"),
+            );
+            let ends = out.connection.ends(direction);
+            if !network.start_handler((header, service, timeout), ends, peer_stream, result_sender)
+            {
                 return;
             }
-            let answers = Arc::clone(&network).run_pipe(back);
-            network.couriers.spawn("bulk answers", Box::pin(answers)).detach();
-            Arc::clone(&network).run_pipe(out).await;
+            let responses = Arc::clone(&network).run_channel(back);
+            network.delivery_tasks.spawn("bulk answers", Box::pin(responses)).detach();
+            Arc::clone(&network).run_channel(out).await;
         };
-        self.couriers.spawn("bulk", Box::pin(begin)).detach();
+        self.delivery_tasks.spawn("bulk", Box::pin(begin)).detach();
         BulkStream { sender: out_sender, receiver: back_receiver }
     }
 
     fn start_handler(
         &self,
-        (header, service, patience): (Bytes, ServiceId, Duration),
-        (opener, peer): (End, End),
+        (header, service, timeout): (Bytes, ServiceId, Duration),
+        (opener, peer): (Endpoint, Endpoint),
         stream: BulkStream,
-        tell: oneshot::Sender<Result<(), HandlerError>>,
+        result_sender: oneshot::Sender<Result<(), HandlerError>>,
     ) -> bool {
         let Some(running) = self.running(peer) else {
             return false;
         };
         let Some(handler) = running.handler else {
-            drop(tell.send(Err(HandlerError::Refused("the node does not serve yet".to_owned()))));
+            drop(
+                result_sender
+                    .send(Err(HandlerError::Refused("the node does not serve yet".to_owned()))),
+            );
             return true;
         };
-        let deadline = running.clock.monotonic() + patience;
+        let deadline = running.clock.monotonic() + timeout;
         let serve = async move {
             let context = RequestContext { peer: opener.node, deadline };
             let ended = handler.bulk(context, service, header, stream).await;
-            drop(tell.send(ended));
+            drop(result_sender.send(ended));
         };
         running.tasks.spawn("peer transfer", Box::pin(serve)).detach();
         true
@@ -120,43 +129,51 @@ impl SimNetwork {
 
     /// Delivers frames in one direction until the transfer finishes, is aborted, or loses its
     /// connection.
-    async fn run_pipe(self: Arc<Self>, mut pipe: Pipe) {
-        let (from, _) = pipe.connection.ends(pipe.way);
+    async fn run_channel(self: Arc<Self>, mut channel: Channel) {
+        let (from, _) = channel.connection.ends(channel.direction);
         loop {
-            let frame = match next_frame(&mut pipe).await {
-                Next::Frame(frame) => frame,
-                Next::Dropped => {
-                    let verdict = match pipe.verdict.take() {
-                        Some(verdict) => verdict.await.ok().and_then(Result::err),
+            let frame = match next_frame(&mut channel).await {
+                NextFrame::Frame(frame) => frame,
+                NextFrame::Dropped => {
+                    let handler_result = match channel.handler_result.take() {
+                        Some(handler_result) => handler_result.await.ok().and_then(Result::err),
                         None => None,
                     };
-                    Frame::Broken(verdict)
+                    Frame::Aborted(handler_result)
                 }
-                Next::NoReader => return,
+                NextFrame::NoReader => return,
             };
             if self.running(from).is_none() {
                 return;
             }
-            let (bytes, digest, word) = match &frame {
+            let (bytes, digest, outcome) = match &frame {
                 Frame::Piece(piece) => (piece.len(), Digest::of(piece), "piece"),
                 Frame::Finish => (0, Digest::NONE, "finish"),
-                Frame::Broken(_) => (0, Digest::NONE, "break"),
+                Frame::Aborted(_) => (0, Digest::NONE, "break"),
             };
-            let Some(room) = pipe.connection.room(pipe.way, bytes).await else { return };
-            if self.carry(&pipe.connection, pipe.way, bytes).await.is_err() {
-                pipe.connection.closed().await;
+            let Some(permit) = channel.connection.reserve_window(channel.direction, bytes).await
+            else {
+                return;
+            };
+            if self.transmit(&channel.connection, channel.direction, bytes).await.is_err() {
+                channel.connection.closed().await;
                 return;
             }
-            self.arrived(&pipe.connection, pipe.way, pipe.service, (digest, word));
+            self.trace_arrival(
+                &channel.connection,
+                channel.direction,
+                channel.service,
+                (digest, outcome),
+            );
             let last = !matches!(frame, Frame::Piece(_));
-            if pipe.arrivals.send((frame, room)).await.is_err() || last {
+            if channel.arrivals.send((frame, permit)).await.is_err() || last {
                 return;
             }
         }
     }
 }
 
-enum Next {
+enum NextFrame {
     Frame(Frame),
     /// The sender was dropped without finishing the transfer.
     Dropped,
@@ -164,23 +181,23 @@ enum Next {
     NoReader,
 }
 
-async fn next_frame(pipe: &mut Pipe) -> Next {
-    let frame = std::pin::pin!(pipe.outbox.recv());
-    let unread = std::pin::pin!(pipe.arrivals.closed());
+async fn next_frame(channel: &mut Channel) -> NextFrame {
+    let frame = std::pin::pin!(channel.outbox.recv());
+    let unread = std::pin::pin!(channel.arrivals.closed());
     match select(frame, unread).await {
-        Either::Left((Some(frame), _)) => Next::Frame(frame),
-        Either::Left((None, _)) => Next::Dropped,
-        Either::Right(((), _)) => Next::NoReader,
+        Either::Left((Some(frame), _)) => NextFrame::Frame(frame),
+        Either::Left((None, _)) => NextFrame::Dropped,
+        Either::Right(((), _)) => NextFrame::NoReader,
     }
 }
 
-fn pipe(
+fn channel(
     connection: &Arc<Connection>,
-    way: Way,
+    direction: Direction,
     service: ServiceId,
-    verdict: Option<Verdict>,
-) -> (Pipe, Box<dyn BulkSender>, Box<dyn BulkReceiver>) {
-    let (from, to) = connection.ends(way);
+    handler_result: Option<HandlerResult>,
+) -> (Channel, Box<dyn BulkSender>, Box<dyn BulkReceiver>) {
+    let (from, to) = connection.ends(direction);
     let (outbox_in, outbox) = mpsc::channel(WINDOW_PIECES);
     let (arrivals, arrivals_out) = mpsc::channel(WINDOW_PIECES);
     let sender = SimBulkSender {
@@ -195,8 +212,8 @@ fn pipe(
         finished: None,
     };
     let connection = Arc::clone(connection);
-    let pipe = Pipe { way, service, connection, outbox, arrivals, verdict };
-    (pipe, Box::new(sender), Box::new(receiver))
+    let channel = Channel { direction, service, connection, outbox, arrivals, handler_result };
+    (channel, Box::new(sender), Box::new(receiver))
 }
 
 impl SimBulkSender {
@@ -228,9 +245,9 @@ impl BulkSender for SimBulkSender {
     }
 
     async fn finish(&mut self) -> Result<(), PeerError> {
-        let told = self.put(Frame::Finish).await;
+        let result = self.put(Frame::Finish).await;
         self.outbox = None;
-        told
+        result
     }
 }
 
@@ -264,11 +281,11 @@ impl BulkReceiver for SimBulkReceiver {
         match next {
             Ok(Frame::Piece(piece)) => Ok(Some(piece)),
             Ok(Frame::Finish) => self.end(Ok(())),
-            Ok(Frame::Broken(None)) => self.end(Err(lost("the peer broke the transfer off"))),
-            Ok(Frame::Broken(Some(HandlerError::Refused(reason)))) => {
+            Ok(Frame::Aborted(None)) => self.end(Err(lost("the peer broke the transfer off"))),
+            Ok(Frame::Aborted(Some(HandlerError::Refused(reason)))) => {
                 self.end(Err(PeerError::Refused { peer, reason }))
             }
-            Ok(Frame::Broken(Some(HandlerError::Failed(reason)))) => {
+            Ok(Frame::Aborted(Some(HandlerError::Failed(reason)))) => {
                 self.end(Err(PeerError::Failed { peer, reason }))
             }
             Err(reason) => self.end(Err(lost(reason))),

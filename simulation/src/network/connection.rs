@@ -12,46 +12,46 @@ use quorate::types::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::SimNetwork;
-use super::station::Running;
+use super::host::RunningNode;
 
 /// The size of a packet without payload.
 const PACKET_BYTES: usize = 64;
 
 /// The receive window at each end, shared by all transfers. As on a real connection, about 30
 /// transfers can stall before they block the others.
-const UNREAD_MAX: usize = 16 << 20;
+const RECEIVE_WINDOW_BYTES: usize = 16 << 20;
 
 /// The maximum delay between retransmissions.
 const RETRANSMIT_MAX: Duration = Duration::from_secs(1);
 
 /// The direction of traffic on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     /// From the dialer to the listener.
-    Out,
+    Forward,
     /// From the listener to the dialer.
-    Back,
+    Reverse,
 }
 
-impl Way {
+impl Direction {
     pub(super) const fn reversed(self) -> Self {
         match self {
-            Self::Out => Self::Back,
-            Self::Back => Self::Out,
+            Self::Forward => Self::Reverse,
+            Self::Reverse => Self::Forward,
         }
     }
 }
 
 /// One endpoint of a connection: a node and its boot number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct End {
+pub(super) struct Endpoint {
     pub(super) node: NodeId,
     pub(super) boot: u64,
 }
 
 pub(super) struct Connection {
-    pub(super) dialer: End,
-    pub(super) listener: End,
+    pub(super) dialer: Endpoint,
+    pub(super) listener: Endpoint,
     pub(super) round_trip: Duration,
     /// The receive windows of the listener and the dialer, in bytes.
     windows: [Arc<Semaphore>; 2],
@@ -61,10 +61,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    fn new(dialer: End, listener: End, round_trip: Duration) -> Self {
+    fn new(dialer: Endpoint, listener: Endpoint, round_trip: Duration) -> Self {
         let (close, closed) = oneshot::channel();
         let close = Mutex::new(Some(close));
-        let windows = [(); 2].map(|()| Arc::new(Semaphore::new(UNREAD_MAX)));
+        let windows = [(); 2].map(|()| Arc::new(Semaphore::new(RECEIVE_WINDOW_BYTES)));
         Self { dialer, listener, round_trip, windows, close, closed: closed.shared() }
     }
 
@@ -89,41 +89,45 @@ impl Connection {
     /// Reserves `bytes` in the receive window for this direction, and waits if the window is full.
     /// The reservation lasts until the bytes are read. Returns `None` if the connection closes
     /// first.
-    pub(super) async fn room(&self, way: Way, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let [there, here] = &self.windows;
-        let window = if way == Way::Out { there } else { here };
+    pub(super) async fn reserve_window(
+        &self,
+        direction: Direction,
+        bytes: usize,
+    ) -> Option<OwnedSemaphorePermit> {
+        let [at_listener, at_dialer] = &self.windows;
+        let window = if direction == Direction::Forward { at_listener } else { at_dialer };
         let bytes = u32::try_from(bytes).ok()?;
-        let room = std::pin::pin!(Arc::clone(window).acquire_many_owned(bytes));
+        let reserve_window = std::pin::pin!(Arc::clone(window).acquire_many_owned(bytes));
         let ended = std::pin::pin!(self.closed());
-        match select(room, ended).await {
-            Either::Left((room, _)) => room.ok(),
+        match select(reserve_window, ended).await {
+            Either::Left((reserve_window, _)) => reserve_window.ok(),
             Either::Right(_) => None,
         }
     }
 
     /// Returns the direction of traffic that `end` sends.
-    pub(super) fn way_from(&self, end: End) -> Way {
-        if self.dialer == end { Way::Out } else { Way::Back }
+    pub(super) fn direction_from(&self, end: Endpoint) -> Direction {
+        if self.dialer == end { Direction::Forward } else { Direction::Reverse }
     }
 
     /// Returns the sender and receiver for a direction.
-    pub(super) const fn ends(&self, way: Way) -> (End, End) {
-        match way {
-            Way::Out => (self.dialer, self.listener),
-            Way::Back => (self.listener, self.dialer),
+    pub(super) const fn ends(&self, direction: Direction) -> (Endpoint, Endpoint) {
+        match direction {
+            Direction::Forward => (self.dialer, self.listener),
+            Direction::Reverse => (self.listener, self.dialer),
         }
     }
 }
 
 /// The error for a message that was not delivered and never will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gone;
+pub(super) struct NotDelivered;
 
 impl SimNetwork {
     /// Connects to `address` and checks that the node listening there is `to`.
     pub(super) async fn dial(
         &self,
-        from: End,
+        from: Endpoint,
         to: NodeId,
         address: SocketAddr,
     ) -> Result<Arc<Connection>, String> {
@@ -136,7 +140,7 @@ impl SimNetwork {
 
     /// Returns an open connection between this boot of a node and `to`, regardless of which side
     /// dialed.
-    pub(super) fn open_connection(&self, from: End, to: NodeId) -> Option<Arc<Connection>> {
+    pub(super) fn open_connection(&self, from: Endpoint, to: NodeId) -> Option<Arc<Connection>> {
         let state = self.state.lock();
         let dialled = state.connections.get(&(from.node, to)).filter(|each| each.dialer == from);
         let dialled = dialled.filter(|each| !each.is_closed());
@@ -148,33 +152,33 @@ impl SimNetwork {
     /// directions must work.
     pub(super) async fn handshake(
         &self,
-        from: End,
+        from: Endpoint,
         address: SocketAddr,
     ) -> Result<Arc<Connection>, String> {
         let Some(to) = self.state.lock().addresses.get(&address).copied() else {
             self.time.sleep(self.options.dial_timeout).await;
             return Err(format!("nobody answers at {address}"));
         };
-        let began = self.time.elapsed();
+        let started = self.time.elapsed();
         let mut pause = self.options.retransmit;
         loop {
-            let out = self.draw(from.node, to, PACKET_BYTES);
-            let back = self.draw(to, from.node, PACKET_BYTES);
+            let out = self.sample(from.node, to, PACKET_BYTES);
+            let back = self.sample(to, from.node, PACKET_BYTES);
             let round_trip = out.delay + back.delay;
             self.time.sleep(round_trip).await;
-            let free = !out.lost && !back.lost;
-            let free = free && !self.is_cut(from.node, to) && !self.is_cut(to, from.node);
+            let delivered = !out.lost && !back.lost;
+            let delivered = delivered && !self.is_cut(from.node, to) && !self.is_cut(to, from.node);
             if self.boot_of(from.node) != Some(from.boot) {
                 return Err("this node has stopped".to_owned());
             }
-            if let Some(boot) = self.boot_of(to).filter(|_| free) {
-                let connection = Connection::new(from, End { node: to, boot }, round_trip);
+            if let Some(boot) = self.boot_of(to).filter(|_| delivered) {
+                let connection = Connection::new(from, Endpoint { node: to, boot }, round_trip);
                 let connection = Arc::new(connection);
                 let ends = (from.node, to);
                 self.state.lock().connections.insert(ends, Arc::clone(&connection));
                 return Ok(connection);
             }
-            if self.time.elapsed() - began >= self.options.dial_timeout {
+            if self.time.elapsed() - started >= self.options.dial_timeout {
                 return Err(format!("no handshake with {address} in time"));
             }
             self.time.sleep(pause).await;
@@ -184,30 +188,30 @@ impl SimNetwork {
 
     /// Transmits `bytes` in one direction, and retransmits until they arrive or the connection
     /// closes.
-    pub(super) async fn carry(
+    pub(super) async fn transmit(
         &self,
         connection: &Connection,
-        way: Way,
+        direction: Direction,
         bytes: usize,
-    ) -> Result<(), Gone> {
-        crate::work::count(|done| {
+    ) -> Result<(), NotDelivered> {
+        crate::io_counters::count(|done| {
             done.messages += 1;
             done.bytes_sent += bytes as u64;
         });
-        let (from, to) = connection.ends(way);
+        let (from, to) = connection.ends(direction);
         let mut pause = self.options.retransmit;
         loop {
             // A crashed sender does not retransmit, but packets that it already sent are still
             // delivered.
             if connection.is_closed() || self.boot_of(from.node) != Some(from.boot) {
-                return Err(Gone);
+                return Err(NotDelivered);
             }
-            let passage = self.draw(from.node, to.node, PACKET_BYTES + bytes);
-            self.time.sleep(passage.delay).await;
-            if !passage.lost && !self.is_cut(from.node, to.node) {
+            let transmission = self.sample(from.node, to.node, PACKET_BYTES + bytes);
+            self.time.sleep(transmission.delay).await;
+            if !transmission.lost && !self.is_cut(from.node, to.node) {
                 match self.boot_of(to.node) {
                     Some(boot) if boot == to.boot && !connection.is_closed() => return Ok(()),
-                    Some(boot) if boot != to.boot => return self.stray(connection).await,
+                    Some(boot) if boot != to.boot => return self.reset_stale(connection).await,
                     _ => {}
                 }
             }
@@ -217,26 +221,26 @@ impl SimNetwork {
     }
 
     /// Resets the connection because a packet reached a later boot of its destination.
-    async fn stray(&self, connection: &Connection) -> Result<(), Gone> {
+    async fn reset_stale(&self, connection: &Connection) -> Result<(), NotDelivered> {
         self.time.sleep(connection.round_trip / 2).await;
         connection.close("the peer was restarted");
-        Err(Gone)
+        Err(NotDelivered)
     }
 
     /// Returns the node at this endpoint, if the same boot is still running.
-    pub(super) fn running(&self, end: End) -> Option<Running> {
+    pub(super) fn running(&self, end: Endpoint) -> Option<RunningNode> {
         let state = self.state.lock();
-        let running = state.stations.get(&end.node)?.running.as_ref()?;
+        let running = state.hosts.get(&end.node)?.running.as_ref()?;
         (running.boot == end.boot).then(|| running.clone())
     }
 
     /// Returns the values that the node at this endpoint puts in a frame header.
-    pub(super) fn facts_out(&self, end: End) -> Option<(u64, u64)> {
+    pub(super) fn facts_out(&self, end: Endpoint) -> Option<(u64, u64)> {
         Some(self.running(end)?.facts?.outgoing())
     }
 
     /// Passes a frame header to the node at this endpoint.
-    pub(super) fn facts_in(&self, end: End, peer: NodeId, facts: Option<(u64, u64)>) {
+    pub(super) fn facts_in(&self, end: Endpoint, peer: NodeId, facts: Option<(u64, u64)>) {
         let reader = self.running(end).and_then(|running| running.facts);
         if let (Some(reader), Some((layout_version, hybrid_time))) = (reader, facts) {
             reader.incoming(peer, layout_version, hybrid_time);

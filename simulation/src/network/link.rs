@@ -31,10 +31,10 @@ impl Default for LinkQuality {
 }
 
 impl LinkQuality {
-    /// Returns this quality with a latency between `least` and twice `least`.
+    /// Returns this quality with a latency between `min_latency` and twice `min_latency`.
     #[must_use]
-    pub fn slow(self, least: Duration) -> Self {
-        Self { latency_min: least, latency_max: least * 2, ..self }
+    pub fn slow(self, min_latency: Duration) -> Self {
+        Self { latency_min: min_latency, latency_max: min_latency * 2, ..self }
     }
 
     /// Returns this quality with a loss rate of `permille` in 1,000.
@@ -46,7 +46,7 @@ impl LinkQuality {
 
 /// The sampled delay and loss of one transmission.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Passage {
+pub(super) struct Transmission {
     pub(super) delay: Duration,
     pub(super) lost: bool,
 }
@@ -59,27 +59,27 @@ pub(super) struct Link {
     /// The number of times that the link was partitioned, which distinguishes consecutive
     /// partitions.
     pub(super) cuts: u64,
-    drawn: u64,
+    samples: u64,
     /// The time at which a throughput-limited link finishes sending its queued bytes.
     free_at: Duration,
 }
 
 impl Link {
     pub(super) fn new(seed: Seed, quality: LinkQuality) -> Self {
-        Self { seed, quality, cut: false, cuts: 0, drawn: 0, free_at: Duration::ZERO }
+        Self { seed, quality, cut: false, cuts: 0, samples: 0, free_at: Duration::ZERO }
     }
 
-    pub(super) fn draw(&mut self, now: Duration, bytes: usize) -> Passage {
-        self.drawn += 1;
-        let draw = self.seed.with(self.drawn);
-        let latency = draw.of("latency").between(
+    pub(super) fn sample(&mut self, now: Duration, bytes: usize) -> Transmission {
+        self.samples += 1;
+        let sample = self.seed.with(self.samples);
+        let latency = sample.of("latency").between(
             micros(self.quality.latency_min).max(1_000),
             micros(self.quality.latency_max).max(1_000),
         );
         let queued = self.queue(now, bytes);
-        Passage {
+        Transmission {
             delay: queued + Duration::from_micros(latency),
-            lost: draw.of("loss").happens(self.quality.loss_permille),
+            lost: sample.of("loss").happens(self.quality.loss_permille),
         }
     }
 
@@ -105,22 +105,22 @@ mod tests {
     use crate::entropy::Seed;
 
     #[test]
-    fn a_narrow_link_queues_what_it_is_given() {
+    fn throughput_limit_queues_transmissions() {
         let quality = LinkQuality { bytes_per_second: Some(1_000_000), ..LinkQuality::default() };
         let mut link = Link::new(Seed(1), quality);
 
-        let first = link.draw(Duration::ZERO, 500_000).delay;
-        let second = link.draw(Duration::ZERO, 500_000).delay;
+        let first = link.sample(Duration::ZERO, 500_000).delay;
+        let second = link.sample(Duration::ZERO, 500_000).delay;
 
         assert!((500..=505).contains(&first.as_millis()), "{first:?}");
         assert!((1_000..=1_005).contains(&second.as_millis()), "{second:?}");
     }
 
     #[test]
-    fn loss_happens_as_often_as_asked() {
+    fn loss_matches_the_configured_rate() {
         let mut link = Link::new(Seed(2), LinkQuality::default().lossy(100));
 
-        let lost = (0..10_000).filter(|_| link.draw(Duration::ZERO, 1).lost).count();
+        let lost = (0..10_000).filter(|_| link.sample(Duration::ZERO, 1).lost).count();
 
         assert!((850..=1_150).contains(&lost), "{lost}");
     }

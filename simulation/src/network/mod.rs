@@ -14,8 +14,8 @@
 
 mod bulk;
 mod connection;
+mod host;
 mod link;
-mod station;
 mod transport;
 
 use std::collections::BTreeMap;
@@ -35,8 +35,8 @@ use crate::tasks::SimTasks;
 use crate::trace::Trace;
 
 use connection::Connection;
+use host::Host;
 use link::Link;
-use station::Station;
 
 pub use link::LinkQuality;
 pub use transport::SimTransport;
@@ -73,13 +73,13 @@ impl Default for NetworkOptions {
 
 #[derive(Default)]
 struct State {
-    stations: BTreeMap<NodeId, Station>,
+    hosts: BTreeMap<NodeId, Host>,
     addresses: BTreeMap<SocketAddr, NodeId>,
     links: BTreeMap<(NodeId, NodeId), Link>,
     /// Connections by (dialer, listener). Each dialing direction has its own connection.
     connections: BTreeMap<(NodeId, NodeId), Arc<Connection>>,
     /// The number of replica requests per 1,000 that are dropped, by destination node.
-    deaf: BTreeMap<NodeId, u16>,
+    drop_permille: BTreeMap<NodeId, u16>,
 }
 
 /// The network of one simulated world.
@@ -89,7 +89,7 @@ pub struct SimNetwork {
     options: NetworkOptions,
     trace: Arc<Trace>,
     /// The tasks that deliver in-flight messages. They belong to no node.
-    couriers: SimTasks,
+    delivery_tasks: SimTasks,
     state: Mutex<State>,
 }
 
@@ -102,22 +102,22 @@ impl SimNetwork {
         options: NetworkOptions,
         trace: Arc<Trace>,
     ) -> Arc<Self> {
-        let couriers = SimTasks::new(seed.of("couriers"), Duration::ZERO);
-        Arc::new(Self { time, seed, options, trace, couriers, state: Mutex::default() })
+        let delivery_tasks = SimTasks::new(seed.of("couriers"), Duration::ZERO);
+        Arc::new(Self { time, seed, options, trace, delivery_tasks, state: Mutex::default() })
     }
 
     /// Assigns an address to a machine. The machine is off until [`SimNetwork::boot`].
     pub fn place(&self, node: NodeId, address: SocketAddr) {
         let mut state = self.state.lock();
         state.addresses.insert(address, node);
-        state.stations.insert(node, Station::new(address));
+        state.hosts.insert(node, Host::new(address));
     }
 
     /// Returns the address of every machine, in node order.
     #[must_use]
     pub fn addresses(&self) -> Vec<(NodeId, SocketAddr)> {
         let state = self.state.lock();
-        state.stations.iter().map(|(node, station)| (*node, station.address)).collect()
+        state.hosts.iter().map(|(node, host)| (*node, host.address)).collect()
     }
 
     /// Boots a node and returns its transport. A running node is crashed first.
@@ -128,28 +128,28 @@ impl SimNetwork {
         tasks: &SimTasks,
     ) -> Arc<SimTransport> {
         self.crash(node);
-        self.reset_former(node);
+        self.reset_stale_connections(node);
         let boot = {
             let mut state = self.state.lock();
-            state.stations.get_mut(&node).map(|station| station.boot(clock.clone(), tasks.clone()))
+            state.hosts.get_mut(&node).map(|host| host.boot(clock.clone(), tasks.clone()))
         };
         Arc::new(SimTransport::new(Arc::clone(self), node, boot.unwrap_or_default(), clock.clone()))
     }
 
     /// Resets the connections to earlier boots of `node` when its peers send their next keep-alive.
-    fn reset_former(self: &Arc<Self>, node: NodeId) {
-        let former = self.connections_of(node);
+    fn reset_stale_connections(self: &Arc<Self>, node: NodeId) {
+        let stale = self.connections_of(node);
         let network = Arc::clone(self);
-        let tried = async move {
+        let keep_alive = async move {
             network.time.sleep(network.options.keep_alive).await;
-            for connection in former {
+            for connection in stale {
                 let (one, other) = (connection.dialer.node, connection.listener.node);
                 if !network.is_cut(one, other) && !network.is_cut(other, one) {
                     connection.close("the peer was restarted");
                 }
             }
         };
-        self.couriers.spawn("keep alive", Box::pin(tried)).detach();
+        self.delivery_tasks.spawn("keep alive", Box::pin(keep_alive)).detach();
     }
 
     /// Crashes a node without notifying its peers. Its tasks stop, and peers lose their connections
@@ -164,7 +164,7 @@ impl SimNetwork {
                     connection.close("the peer fell silent");
                 }
             };
-            self.couriers.spawn("idle timeout", Box::pin(wait)).detach();
+            self.delivery_tasks.spawn("idle timeout", Box::pin(wait)).detach();
         }
     }
 
@@ -178,8 +178,7 @@ impl SimNetwork {
     }
 
     fn take_down(&self, node: NodeId) -> bool {
-        let running =
-            self.state.lock().stations.get_mut(&node).and_then(|station| station.running.take());
+        let running = self.state.lock().hosts.get_mut(&node).and_then(|host| host.running.take());
         // The node is dropped outside the lock, because destructors of the handler's state may
         // access the network.
         if let Some(running) = &running {
@@ -198,7 +197,7 @@ impl SimNetwork {
     }
 
     /// Returns whether a message from `one` currently reaches `other` and the response can return.
-    fn passes_both_ways(&self, one: NodeId, other: NodeId) -> bool {
+    fn is_reachable(&self, one: NodeId, other: NodeId) -> bool {
         self.boot_of(other).is_some() && !self.is_cut(one, other) && !self.is_cut(other, one)
     }
 
@@ -218,7 +217,7 @@ impl SimNetwork {
                 network.close_between(from, to, "nothing passed within the idle timeout");
             }
         };
-        self.couriers.spawn("idle timeout", Box::pin(watch)).detach();
+        self.delivery_tasks.spawn("idle timeout", Box::pin(watch)).detach();
     }
 
     /// Restores traffic from `from` to `to`.
@@ -239,13 +238,13 @@ impl SimNetwork {
 
     /// Drops `permille` in 1,000 of the replica requests sent to `node`.
     pub fn set_deaf(&self, node: NodeId, permille: u16) {
-        self.state.lock().deaf.insert(node, permille);
+        self.state.lock().drop_permille.insert(node, permille);
     }
 
     /// Returns whether a request is dropped.
-    fn vanishes(&self, node: NodeId, service: ServiceId, draw: u64) -> bool {
-        let permille = self.state.lock().deaf.get(&node).copied().unwrap_or_default();
-        service == REPLICA_SERVICE && self.seed.of("deaf").with(draw).happens(permille)
+    fn should_drop(&self, node: NodeId, service: ServiceId, sample: u64) -> bool {
+        let permille = self.state.lock().drop_permille.get(&node).copied().unwrap_or_default();
+        service == REPLICA_SERVICE && self.seed.of("deaf").with(sample).happens(permille)
     }
 
     /// Resets the connections between two nodes immediately. Both nodes see them as lost.
@@ -266,9 +265,9 @@ impl SimNetwork {
     }
 
     /// Samples the delay and loss for a message of `bytes` bytes from `from` to `to`.
-    fn draw(&self, from: NodeId, to: NodeId, bytes: usize) -> link::Passage {
+    fn sample(&self, from: NodeId, to: NodeId, bytes: usize) -> link::Transmission {
         let now = self.time.elapsed();
-        self.with_link(from, to, |link| link.draw(now, bytes))
+        self.with_link(from, to, |link| link.sample(now, bytes))
     }
 
     fn with_link<T>(&self, from: NodeId, to: NodeId, change: impl FnOnce(&mut Link) -> T) -> T {
@@ -282,9 +281,9 @@ impl SimNetwork {
 
     /// Sends one connectionless datagram and returns whether it arrived.
     pub(crate) async fn datagram(&self, from: NodeId, to: NodeId, bytes: usize) -> bool {
-        let passage = self.draw(from, to, bytes);
-        self.time.sleep(passage.delay).await;
-        !passage.lost && !self.is_cut(from, to) && self.boot_of(to).is_some()
+        let transmission = self.sample(from, to, bytes);
+        self.time.sleep(transmission.delay).await;
+        !transmission.lost && !self.is_cut(from, to) && self.boot_of(to).is_some()
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
@@ -294,13 +293,13 @@ impl SimNetwork {
     /// Returns the boot number of `node`, or `None` if it is not running.
     fn boot_of(&self, node: NodeId) -> Option<u64> {
         let state = self.state.lock();
-        let station = state.stations.get(&node)?;
-        station.running.as_ref().map(|running| running.boot)
+        let host = state.hosts.get(&node)?;
+        host.running.as_ref().map(|running| running.boot)
     }
 
     /// Returns the scheduler for message delivery tasks.
-    pub(crate) fn couriers(&self) -> &SimTasks {
-        &self.couriers
+    pub(crate) fn delivery_tasks(&self) -> &SimTasks {
+        &self.delivery_tasks
     }
 
     /// Returns the shared simulated time.

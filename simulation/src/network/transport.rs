@@ -20,8 +20,8 @@ use quorate::types::NodeId;
 use tokio::sync::oneshot;
 
 use super::SimNetwork;
-use super::connection::{Connection, End, Way};
-use super::station::Running;
+use super::connection::{Connection, Direction, Endpoint};
+use super::host::RunningNode;
 use crate::clock::SimClock;
 use crate::entropy::fnv1a;
 use crate::trace::{Digest, Event};
@@ -30,9 +30,9 @@ use crate::trace::{Digest, Event};
 /// transport.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The initial backoff after a failed dial. It doubles, with jitter, up to `PAUSE_MAX`.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The initial backoff after a failed dial. It doubles, with jitter, up to `BACKOFF_MAX`.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// A dial in progress, shared by all callers that need the connection.
 type Dial = Shared<BoxFuture<'static, Result<Arc<Connection>, String>>>;
@@ -41,7 +41,7 @@ type Dial = Shared<BoxFuture<'static, Result<Arc<Connection>, String>>>;
 #[derive(Default)]
 struct Route {
     address: Option<SocketAddr>,
-    under_way: Option<Dial>,
+    pending_dial: Option<Dial>,
     failures: u32,
     retry_at: Option<Monotonic>,
     reason: String,
@@ -51,26 +51,26 @@ struct Route {
 /// The transport of one boot of a node.
 pub struct SimTransport {
     network: Arc<SimNetwork>,
-    own: End,
+    own: Endpoint,
     clock: SimClock,
     routes: Arc<Mutex<BTreeMap<NodeId, Route>>>,
 }
 
-type Answer = Result<Message, HandlerError>;
+type Response = Result<Message, HandlerError>;
 
 /// A request in flight.
-struct Flight {
+struct InFlightRequest {
     connection: Arc<Connection>,
-    way: Way,
+    direction: Direction,
     service: ServiceId,
     request: Message,
     facts: Option<(u64, u64)>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl SimTransport {
     pub(super) fn new(network: Arc<SimNetwork>, node: NodeId, boot: u64, clock: SimClock) -> Self {
-        Self { network, own: End { node, boot }, clock, routes: Arc::default() }
+        Self { network, own: Endpoint { node, boot }, clock, routes: Arc::default() }
     }
 
     /// Returns the node that owns this transport.
@@ -83,7 +83,7 @@ impl SimTransport {
     pub fn link_facts(&self, facts: Arc<dyn FrameMetadata>) {
         let mut state = self.network.state.lock();
         let running =
-            state.stations.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
+            state.hosts.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
         let replaced = running
             .filter(|running| running.boot == self.own.boot)
             .and_then(|running| running.facts.replace(facts));
@@ -122,7 +122,7 @@ impl SimTransport {
         let Some(address) = route.address else {
             return Err("its address is not known yet".to_owned());
         };
-        if let Some(dial) = &route.under_way {
+        if let Some(dial) = &route.pending_dial {
             return Ok(dial.clone());
         }
         if route.retry_at.is_some_and(|moment| self.clock.monotonic() < moment) {
@@ -134,15 +134,15 @@ impl SimTransport {
         let task = async move {
             let result = network.dial(own, peer, address).await;
             if let Some(route) = routes.lock().get_mut(&peer) {
-                route.dialled(&clock, &network, &result);
+                route.on_dial_result(&clock, &network, &result);
             }
             drop(sender.send(result));
         };
-        self.network.couriers.spawn("dial", Box::pin(task)).detach();
+        self.network.delivery_tasks.spawn("dial", Box::pin(task)).detach();
         let stopped = || Err("the network is gone".to_owned());
         let dial =
             receiver.map(move |result| result.unwrap_or_else(|_| stopped())).boxed().shared();
-        route.under_way = Some(dial.clone());
+        route.pending_dial = Some(dial.clone());
         Ok(dial)
     }
 
@@ -150,11 +150,11 @@ impl SimTransport {
         &self,
         peer: NodeId,
         connection: &Connection,
-        answer: oneshot::Receiver<Answer>,
+        response: oneshot::Receiver<Response>,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
         let ended = std::pin::pin!(connection.closed());
-        let outcome = timeout_at(&self.clock, deadline, select(answer, ended)).await;
+        let outcome = timeout_at(&self.clock, deadline, select(response, ended)).await;
         match outcome {
             Some(Either::Left((Ok(Ok(message)), _))) => Ok(message),
             Some(Either::Left((Ok(Err(HandlerError::Refused(reason))), _))) => {
@@ -177,7 +177,7 @@ impl SimTransport {
         }
     }
 
-    fn note<T>(&self, peer: NodeId, service: ServiceId, result: &Result<T, PeerError>) {
+    fn trace_call<T>(&self, peer: NodeId, service: ServiceId, result: &Result<T, PeerError>) {
         let outcome = match result {
             Ok(_) => "ok",
             Err(PeerError::Unreachable { .. }) => "unreachable",
@@ -206,31 +206,31 @@ impl Transport for SimTransport {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let bytes = weight(&request);
+        let bytes = message_size(&request);
         if bytes > MESSAGE_BYTES_MAX {
             let reason = format!("a request of {bytes} bytes is over {MESSAGE_BYTES_MAX}");
             return Err(PeerError::Unreachable { peer, reason });
         }
         let result = match self.connect(peer, deadline).await {
             Ok(connection) => {
-                let (sender, answer) = oneshot::channel();
+                let (sender, response) = oneshot::channel();
                 let facts = self.network.facts_out(self.own);
-                let patience = deadline.since(self.clock.monotonic());
-                let flight = Flight {
+                let timeout = deadline.since(self.clock.monotonic());
+                let in_flight = InFlightRequest {
                     connection: Arc::clone(&connection),
-                    way: connection.way_from(self.own),
+                    direction: connection.direction_from(self.own),
                     service,
                     request,
                     facts,
-                    patience,
+                    timeout,
                 };
-                let conduct = Arc::clone(&self.network).conduct(flight, sender);
-                self.network.couriers.spawn("call", Box::pin(conduct)).detach();
-                self.wait(peer, &connection, answer, deadline).await
+                let deliver = Arc::clone(&self.network).deliver(in_flight, sender);
+                self.network.delivery_tasks.spawn("call", Box::pin(deliver)).detach();
+                self.wait(peer, &connection, response, deadline).await
             }
             Err(error) => Err(error),
         };
-        self.note(peer, service, &result);
+        self.trace_call(peer, service, &result);
         result
     }
 
@@ -242,11 +242,11 @@ impl Transport for SimTransport {
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
         let result = self.connect(peer, deadline).await;
-        self.note(peer, service, &result);
-        let patience = deadline.since(self.clock.monotonic());
+        self.trace_call(peer, service, &result);
+        let timeout = deadline.since(self.clock.monotonic());
         let connection = result?;
-        let way = connection.way_from(self.own);
-        Ok(self.network.open_bulk((&connection, way), service, header, patience))
+        let direction = connection.direction_from(self.own);
+        Ok(self.network.open_bulk((&connection, direction), service, header, timeout))
     }
 
     async fn identify(
@@ -285,7 +285,7 @@ impl Transport for SimTransport {
 
     fn is_silent(&self, peer: NodeId) -> bool {
         let now = self.clock.monotonic();
-        let heard = match self.network.passes_both_ways(self.own.node, peer) {
+        let heard = match self.network.is_reachable(self.own.node, peer) {
             // Treats a reachable peer as if it had just sent an acknowledgement.
             true => now.0.as_micros().try_into().unwrap_or(u64::MAX),
             false => 0,
@@ -296,7 +296,7 @@ impl Transport for SimTransport {
     fn serve(&self, handler: Arc<dyn Handler>) {
         let mut state = self.network.state.lock();
         let running =
-            state.stations.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
+            state.hosts.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
         let replaced = running
             .filter(|running| running.boot == self.own.boot)
             .and_then(|running| running.handler.replace(handler));
@@ -306,22 +306,22 @@ impl Transport for SimTransport {
 }
 
 impl Route {
-    fn dialled(
+    fn on_dial_result(
         &mut self,
         clock: &SimClock,
         network: &SimNetwork,
         result: &Result<Arc<Connection>, String>,
     ) {
-        self.under_way = None;
+        self.pending_dial = None;
         let Err(reason) = result else {
             self.failures = 0;
             return;
         };
-        let doubled = (PAUSE_MIN * 2_u32.pow(self.failures.min(10))).min(PAUSE_MAX);
+        let doubled = (BACKOFF_MIN * 2_u32.pow(self.failures.min(10))).min(BACKOFF_MAX);
         let address = self.address.map(|address| address.to_string()).unwrap_or_default();
         let address = fnv1a(address.as_bytes());
-        let draw = network.seed.of("redial").with(address).with(u64::from(self.failures));
-        let percent = u32::try_from(draw.between(50, 100)).unwrap_or(100);
+        let jitter = network.seed.of("redial").with(address).with(u64::from(self.failures));
+        let percent = u32::try_from(jitter.between(50, 100)).unwrap_or(100);
         self.failures = self.failures.saturating_add(1);
         self.retry_at = Some(clock.monotonic() + doubled * percent / 100);
         self.reason.clone_from(reason);
@@ -330,24 +330,28 @@ impl Route {
 
 impl SimNetwork {
     /// Delivers a request, runs its handler, and delivers the response.
-    async fn conduct(self: Arc<Self>, flight: Flight, sender: oneshot::Sender<Answer>) {
-        let (connection, way) = (Arc::clone(&flight.connection), flight.way);
-        let (caller, peer) = connection.ends(way);
-        let service = flight.service;
-        if self.carry(&connection, way, weight(&flight.request)).await.is_err() {
+    async fn deliver(
+        self: Arc<Self>,
+        in_flight: InFlightRequest,
+        sender: oneshot::Sender<Response>,
+    ) {
+        let (connection, direction) = (Arc::clone(&in_flight.connection), in_flight.direction);
+        let (caller, peer) = connection.ends(direction);
+        let service = in_flight.service;
+        if self.transmit(&connection, direction, message_size(&in_flight.request)).await.is_err() {
             return;
         }
-        let digest = Digest::of_message(&flight.request);
-        if self.vanishes(peer.node, service, digest.0) {
-            return self.arrived(&connection, way, service, (digest, "vanished"));
+        let digest = Digest::of_message(&in_flight.request);
+        if self.should_drop(peer.node, service, digest.0) {
+            return self.trace_arrival(&connection, direction, service, (digest, "vanished"));
         }
-        self.arrived(&connection, way, service, (digest, "request"));
+        self.trace_arrival(&connection, direction, service, (digest, "request"));
         let Some(running) = self.running(peer) else {
             return;
         };
-        self.facts_in(peer, caller.node, flight.facts);
-        let answer = match handle(&running, caller.node, flight).await {
-            Some(answer) => answer.and_then(framed),
+        self.facts_in(peer, caller.node, in_flight.facts);
+        let response = match handle(&running, caller.node, in_flight).await {
+            Some(response) => response.and_then(check_size),
             // The handler panicked. The peer is still running, so it reports the failure.
             None if self.running(peer).is_some() => {
                 Err(HandlerError::Failed("the handler ended without an answer".to_owned()))
@@ -355,25 +359,25 @@ impl SimNetwork {
             None => return,
         };
         let facts = self.facts_out(peer);
-        let bytes = answer.as_ref().map_or(0, weight);
-        if self.carry(&connection, way.reversed(), bytes).await.is_err() {
+        let bytes = response.as_ref().map_or(0, message_size);
+        if self.transmit(&connection, direction.reversed(), bytes).await.is_err() {
             return;
         }
-        self.arrived(&connection, way.reversed(), service, outcome(&answer));
+        self.trace_arrival(&connection, direction.reversed(), service, outcome(&response));
         self.facts_in(caller, peer.node, facts);
         // The caller may have stopped waiting.
-        drop(sender.send(answer));
+        drop(sender.send(response));
     }
 
     /// Records the arrival of a message in the trace.
-    pub(super) fn arrived(
+    pub(super) fn trace_arrival(
         &self,
         connection: &Connection,
-        way: Way,
+        direction: Direction,
         service: ServiceId,
         (digest, outcome): (Digest, &'static str),
     ) {
-        let (from, to) = connection.ends(way);
+        let (from, to) = connection.ends(direction);
         let number = u64::from(service.0);
         let (from, to) = (from.node, to.node);
         self.trace.record(Event { from, to, kind: "arrived", number, digest, outcome });
@@ -381,37 +385,41 @@ impl SimNetwork {
 }
 
 /// Runs the handler as a task of its node. Returns `None` if the task ends without a response.
-async fn handle(running: &Running, caller: NodeId, flight: Flight) -> Option<Answer> {
+async fn handle(
+    running: &RunningNode,
+    caller: NodeId,
+    in_flight: InFlightRequest,
+) -> Option<Response> {
     let Some(handler) = running.handler.clone() else {
         return Some(Err(HandlerError::Refused("the node does not serve yet".to_owned())));
     };
     let context =
-        RequestContext { peer: caller, deadline: running.clock.monotonic() + flight.patience };
-    let (sender, answer) = oneshot::channel();
+        RequestContext { peer: caller, deadline: running.clock.monotonic() + in_flight.timeout };
+    let (sender, response) = oneshot::channel();
     let serve = async move {
-        let answer = handler.call(context, flight.service, flight.request).await;
-        drop(sender.send(answer));
+        let response = handler.call(context, in_flight.service, in_flight.request).await;
+        drop(sender.send(response));
     };
     running.tasks.spawn("peer request", Box::pin(serve)).detach();
-    answer.await.ok()
+    response.await.ok()
 }
 
 /// Returns the response, or an error if it exceeds the frame limit.
-fn framed(answer: Message) -> Answer {
-    let bytes = weight(&answer);
+fn check_size(response: Message) -> Response {
+    let bytes = message_size(&response);
     if bytes <= MESSAGE_BYTES_MAX {
-        return Ok(answer);
+        return Ok(response);
     }
     let reason = format!("its answer of {bytes} bytes is over {MESSAGE_BYTES_MAX}");
     Err(HandlerError::Failed(reason))
 }
 
-fn weight(message: &Message) -> usize {
+fn message_size(message: &Message) -> usize {
     message.body.len() + message.attachment.len()
 }
 
-fn outcome(answer: &Answer) -> (Digest, &'static str) {
-    match answer {
+fn outcome(response: &Response) -> (Digest, &'static str) {
+    match response {
         Ok(message) => (Digest::of_message(message), "answer"),
         Err(HandlerError::Refused(_)) => (Digest::NONE, "refusal"),
         Err(HandlerError::Failed(_)) => (Digest::NONE, "failure"),

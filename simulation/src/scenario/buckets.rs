@@ -21,11 +21,11 @@ use quorate::registry::{BucketName, BucketRecord, CreateBucket, OwnerId, Registr
 use quorate::replication::{Level, Outcome};
 use quorate::types::{BucketId, Key};
 
-use super::objects::body::{End, SimBody, bytes_of, md5_of};
+use super::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use super::objects::history::WriteId;
-use super::stage::{self, Curtain, Found, Stage};
+use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};
-use crate::cluster::{Cluster, Started};
+use crate::cluster::{Cluster, StartCallback};
 use crate::coverage::Counts;
 use crate::entropy::Seed;
 use crate::faults::{DISKS, MACHINES, NETWORK, pick};
@@ -35,19 +35,19 @@ use crate::world::{SimNode, simulate};
 const NAMES: [&str; 2] = ["coming", "going"];
 
 /// A bucket that is never deleted. Creating it shows that the cluster works before faults start.
-const STAYS: &str = "stays";
+const PERMANENT_BUCKET: &str = "stays";
 
 /// The time after healing within which members must agree and all objects must be readable.
-const SETTLED: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum duration of an operation.
-const OPERATION_MAX: Duration = Duration::from_secs(90);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The recorded outcome of one PUT. The object key is derived from the PUT's number.
 struct Put {
     bucket: BucketId,
     acknowledged: bool,
-    never: bool,
+    failed: bool,
 }
 
 #[derive(Default)]
@@ -61,15 +61,15 @@ struct Ledger {
 
 /// The state shared by all clients.
 struct State {
-    curtain: Curtain,
+    phase: SharedPhase,
     level: Level,
-    copies: u8,
+    replication_factor: u8,
     ledger: Mutex<Ledger>,
 }
 
 /// Generates the plan for `seed`.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let plan = Plan {
         copies: 3,
         level: pick(seed.of("level"), &[Level::Strict, Level::Strict, Level::Quorum]),
@@ -89,33 +89,33 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
+    let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
-        curtain: Curtain::default(),
+        phase: SharedPhase::default(),
         level: plan.level,
-        copies: plan.copies,
+        replication_factor: plan.copies,
         ledger: Mutex::default(),
     });
-    let cluster = stage::cluster_of(&world, plan, clients(&state, plan.clients))?;
-    if let Err(error) = conduct(&cluster, &state, plan).await {
+    let cluster = phases::create_cluster(&world, plan, clients(&state, plan.clients))?;
+    if let Err(error) = run_phases(&cluster, &state, plan).await {
         state.ledger.lock().violations.push(format!("I3: {error:#}"));
     }
-    let found = {
+    let findings = {
         let ledger = state.ledger.lock();
-        Found {
+        Findings {
             operations: ledger.operations.clone(),
             violations: ledger.violations.clone(),
             more_lines: Vec::new(),
         }
     };
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns clients on each node that starts.
-fn clients(state: &Arc<State>, count: u8) -> Started {
+fn clients(state: &Arc<State>, count: u8) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.curtain.stage() == Stage::After {
+        if state.phase.stage() == Phase::After {
             return;
         }
         for _ in 0..count {
@@ -125,35 +125,35 @@ fn clients(state: &Arc<State>, count: u8) -> Started {
     })
 }
 
-async fn conduct(cluster: &Arc<Cluster>, state: &State, plan: &Plan) -> anyhow::Result<()> {
-    stage::found(cluster, plan, STAYS).await?;
-    state.curtain.enter(Stage::Faults);
-    stage::suffer(cluster, plan).await;
-    state.curtain.enter(Stage::After);
-    stage::heal_all(cluster);
-    stage::end_changes(cluster, plan).await?;
+async fn run_phases(cluster: &Arc<Cluster>, state: &State, plan: &Plan) -> anyhow::Result<()> {
+    phases::bootstrap(cluster, plan, PERMANENT_BUCKET).await?;
+    state.phase.enter(Phase::Faults);
+    phases::inject_faults(cluster, plan).await;
+    state.phase.enter(Phase::After);
+    phases::heal_all(cluster);
+    phases::finish_membership_changes(cluster, plan).await?;
     // Requests that were in flight when the faults ended may still take effect.
     cluster.world().time().sleep(Duration::from_secs(40)).await;
-    settled(cluster, state).await?;
-    stage::restart_all(cluster);
-    settled(cluster, state).await
+    wait_for_convergence(cluster, state).await?;
+    phases::restart_all(cluster);
+    wait_for_convergence(cluster, state).await
 }
 
 /// Waits until all members agree and every acknowledged object exists.
-async fn settled(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
+async fn wait_for_convergence(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + SETTLED;
+    let until = time.elapsed() + CONVERGENCE_TIMEOUT;
     loop {
-        let looked = look(cluster, state).await;
-        let Err(error) = looked else { return Ok(()) };
+        let checked = check_buckets(cluster, state).await;
+        let Err(error) = checked else { return Ok(()) };
         if time.elapsed() >= until {
-            bail!("not converged {SETTLED:?} after healing: {error:#}");
+            bail!("not converged {CONVERGENCE_TIMEOUT:?} after healing: {error:#}");
         }
         time.sleep(Duration::from_secs(2)).await;
     }
 }
 
-async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
+async fn check_buckets(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let nodes = cluster.all_up(Duration::from_secs(30)).await?;
     let known: Vec<BTreeMap<BucketId, Arc<BucketRecord>>> = nodes
         .iter()
@@ -167,22 +167,23 @@ async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
             other
         ));
     }
-    let (must, never): (Vec<_>, Vec<_>) = {
+    let (required, failed): (Vec<_>, Vec<_>) = {
         let ledger = state.ledger.lock();
         let deleted = |number: &u64, put: &Put| ledger.deleted.contains(&(put.bucket, *number));
-        let must = ledger.puts.iter().filter(|(n, put)| put.acknowledged && !deleted(n, put));
-        let never = ledger.puts.iter().filter(|(_, put)| put.never);
+        let required = ledger.puts.iter().filter(|(n, put)| put.acknowledged && !deleted(n, put));
+        let failed = ledger.puts.iter().filter(|(_, put)| put.failed);
         let pair = |(number, put): (&u64, &Put)| (*number, put.bucket);
-        (must.map(pair).collect(), never.map(pair).collect())
+        (required.map(pair).collect(), failed.map(pair).collect())
     };
-    for (number, id) in must {
+    for (number, id) in required {
         let bucket = known[0].get(&id).ok_or_else(|| {
             anyhow!("I2: object {number} was acknowledged, but its bucket was deleted")
         })?;
-        let found = nodes[0].catalog.head_object(bucket, &key(number)?, None).await;
-        found.map_err(|error| anyhow!("I2: cannot read acknowledged object {number}: {error}"))?;
+        let findings = nodes[0].catalog.head_object(bucket, &key(number)?, None).await;
+        findings
+            .map_err(|error| anyhow!("I2: cannot read acknowledged object {number}: {error}"))?;
     }
-    for (number, id) in never {
+    for (number, id) in failed {
         let Some(bucket) = known[0].get(&id) else { continue };
         match nodes[0].catalog.head_object(bucket, &key(number)?, None).await {
             Err(CatalogError::NoSuchKey) => {}
@@ -222,27 +223,27 @@ impl Client {
     async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(20 + self.entropy.below(300))).await;
-            match self.state.curtain.stage() {
-                Stage::Before => continue,
-                Stage::Faults => {}
-                Stage::After => return,
+            match self.state.phase.stage() {
+                Phase::Before => continue,
+                Phase::Faults => {}
+                Phase::After => return,
             }
-            let deadline = deadline_in(&*self.clock, OPERATION_MAX);
+            let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let operation = Box::pin(self.operate());
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
-                self.state.ledger.lock().violations.push(what);
+                let violation = format!("I8: a request took longer than {OPERATION_TIMEOUT:?}");
+                self.state.ledger.lock().violations.push(violation);
             }
         }
     }
 
-    fn count(&self, word: &'static str) {
-        *self.state.ledger.lock().operations.entry(word).or_default() += 1;
+    fn count(&self, outcome: &'static str) {
+        *self.state.ledger.lock().operations.entry(outcome).or_default() += 1;
     }
 
     async fn operate(&self) {
-        let place = usize::try_from(self.entropy.below(NAMES.len() as u64)).unwrap_or_default();
-        let name = NAMES[place];
+        let index = usize::try_from(self.entropy.below(NAMES.len() as u64)).unwrap_or_default();
+        let name = NAMES[index];
         let Some(bucket) = self.node.directory.bucket(name) else {
             return self.create(name).await;
         };
@@ -257,35 +258,40 @@ impl Client {
     async fn create(&self, name: &str) {
         let Ok(name) = name.parse::<BucketName>() else { return };
         let owner = OwnerId("owner".to_owned());
-        let wanted = CreateBucket::new(name, owner, self.state.level);
-        let wanted = CreateBucket { n: Some(self.state.copies), ..wanted };
-        let created = self.node.directory.create_bucket(wanted).await;
+        let request = CreateBucket::new(name, owner, self.state.level);
+        let request = CreateBucket { n: Some(self.state.replication_factor), ..request };
+        let created = self.node.directory.create_bucket(request).await;
         self.count(if created.is_ok() { "bucket created" } else { "bucket not created" });
     }
 
     async fn delete_bucket(&self, bucket: &BucketRecord) {
-        let word = match self.node.directory.delete_bucket(bucket).await {
+        let outcome = match self.node.directory.delete_bucket(bucket).await {
             Ok(()) => "bucket deleted",
             Err(RegistryError::BucketNotEmpty) => "bucket not empty",
             Err(_) => "bucket not deleted",
         };
-        self.count(word);
+        self.count(outcome);
     }
 
     async fn put(&self, bucket: &BucketRecord) {
         let number = {
             let mut ledger = self.state.ledger.lock();
             let number = ledger.puts.len() as u64 + 1;
-            let put = Put { bucket: bucket.id, acknowledged: false, never: false };
+            let put = Put { bucket: bucket.id, acknowledged: false, failed: false };
             ledger.puts.insert(number, put);
             number
         };
         let Ok(key) = key(number) else { return };
         let write = WriteId(number);
         let length = usize::try_from(1 + self.entropy.below(900)).unwrap_or(1);
-        let (clock, draws) = (Arc::clone(&self.clock), self.entropy.fork("body"));
-        let mut body =
-            SimBody::new(bytes_of(write, length), md5_of(write, 0), End::Whole, clock, draws);
+        let (clock, entropy) = (Arc::clone(&self.clock), self.entropy.fork("body"));
+        let mut body = SimBody::new(
+            bytes_of(write, length),
+            md5_of(write, 0),
+            BodyEnd::Complete,
+            clock,
+            entropy,
+        );
         let object = NewObject::default();
         let result = self
             .node
@@ -294,22 +300,22 @@ impl Client {
             .await;
         let mut ledger = self.state.ledger.lock();
         let Some(put) = ledger.puts.get_mut(&number) else { return };
-        let word = match result {
+        let outcome = match result {
             Ok(_) => {
                 put.acknowledged = true;
                 "put done"
             }
             Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => "put unknown",
             Err(CatalogError::BucketChanging | CatalogError::NoSuchBucket) => {
-                put.never = true;
+                put.failed = true;
                 "put rejected by bucket change"
             }
             Err(_) => {
-                put.never = true;
+                put.failed = true;
                 "put failed"
             }
         };
-        *ledger.operations.entry(word).or_default() += 1;
+        *ledger.operations.entry(outcome).or_default() += 1;
     }
 
     /// Lists the bucket and deletes every listed object.
@@ -317,15 +323,15 @@ impl Client {
         let mut request = ListObjects { max: 100, ..ListObjects::default() };
         while let Ok(page) = self.node.catalog.list_objects(bucket, &request).await {
             for entry in page.entries {
-                let ListEntry::Object(head) = entry else { continue };
-                let text = String::from_utf8_lossy(head.key.as_bytes()).into_owned();
+                let ListEntry::Object(record) = entry else { continue };
+                let text = String::from_utf8_lossy(record.key.as_bytes()).into_owned();
                 let number = text.rsplit('/').next().and_then(|number| number.parse().ok());
                 let Some(number) = number else { continue };
                 self.state.ledger.lock().deleted.insert((bucket.id, number));
                 if self
                     .node
                     .catalog
-                    .delete_object(bucket, &head.key, DeletionRequest::default())
+                    .delete_object(bucket, &record.key, DeletionRequest::default())
                     .await
                     .is_ok()
                 {

@@ -4,16 +4,16 @@
 //! module with `draw` and `run` functions like those in [`register`], and list it in [`ALL`].
 
 pub mod buckets;
-pub mod graves;
 pub mod health;
 pub mod members;
 pub mod objects;
+pub mod phases;
 mod plan;
 pub mod register;
 pub mod set;
 pub mod sloppy;
-pub mod stage;
 pub mod strong;
+pub mod tombstones;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,81 +90,81 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "register",
         about: "three nodes exchange write, echo and stream requests under network and node faults",
-        draw: register::draw,
+        draw: register::generate_plan,
         run: register::run,
     },
     Scenario {
         name: "objects",
         about: "nodes serve objects under network, machine, disk and clock faults",
-        draw: objects::draw,
+        draw: objects::generate_plan,
         run: objects::run,
     },
     Scenario {
         name: "coded",
         about: "like 'objects', with erasure coding for large objects",
-        draw: objects::draw_coded,
+        draw: objects::generate_erasure_plan,
         run: objects::run,
     },
     Scenario {
         name: "disks",
         about: "like 'objects', on multi-disk machines whose disks fail, are lost or are retired",
-        draw: objects::draw_disks,
+        draw: objects::generate_multi_disk_plan,
         run: objects::run,
     },
     Scenario {
         name: "strong",
         about: "clients race on a few keys of a strong bucket, with and without preconditions",
-        draw: strong::draw,
+        draw: strong::generate_plan,
         run: strong::run,
     },
     Scenario {
         name: "values",
         about: "clients race on the key-value entries and object versions of a strong bucket",
-        draw: strong::values::draw,
+        draw: strong::values::generate_plan,
         run: strong::values::run,
     },
     Scenario {
         name: "sloppy",
         about: "sloppy buckets accept writes while replicas are down, and converge after they return",
-        draw: sloppy::draw,
+        draw: sloppy::generate_plan,
         run: sloppy::run,
     },
     Scenario {
         name: "graves",
         about: "deleted data does not reappear after its tombstones are purged and stale replicas \
              return",
-        draw: graves::draw,
-        run: graves::run,
+        draw: tombstones::generate_plan,
+        run: tombstones::run,
     },
     Scenario {
         name: "set",
         about: "clients add and list elements while one machine's disk is wiped or corrupted",
-        draw: set::draw,
+        draw: set::generate_plan,
         run: set::run,
     },
     Scenario {
         name: "buckets",
         about: "buckets are concurrently created, filled, emptied and deleted",
-        draw: buckets::draw,
+        draw: buckets::generate_plan,
         run: buckets::run,
     },
     Scenario {
         name: "members",
         about: "runs another scenario while machines are added, removed, replaced and resized",
-        draw: members::draw,
+        draw: members::generate_plan,
         run: members::run,
     },
     Scenario {
         name: "moved-fragments",
         about: "clients use erasure-coded objects while the nodes that store their fragments are \
              replaced",
-        draw: members::draw_coded,
+        draw: members::generate_erasure_plan,
         run: members::run_coded,
     },
     Scenario {
         name: "successors",
         about: "replicas are replaced one after another while another replica misses writes",
-        draw: members::draw_successors,
+        draw: members::generate_successors_plan,
         run: members::run_successors,
     },
 ];

@@ -9,9 +9,9 @@ use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
 use quorate::types::{ByteCount, Code, Key, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{ClusterOptions, Mains};
+use crate::cluster::{ClusterOptions, PowerMode};
 use crate::entropy::Seed;
-use crate::faults::{Kind, Mix, PlannedFault, pick, plan};
+use crate::faults::{FaultMix, Kind, PlannedFault, pick, plan};
 use crate::world::World;
 
 /// The configuration and fault schedule of a run. Each scenario ignores the fields that it does not
@@ -52,7 +52,7 @@ pub struct Plan {
     /// The maximum age of a hint, in seconds.
     pub hint_seconds: u64,
     /// Whether power can fail during storage operations.
-    pub mains: Mains,
+    pub mains: PowerMode,
     /// The fault schedule.
     pub faults: Vec<PlannedFault>,
 }
@@ -62,12 +62,12 @@ impl Plan {
     /// `seed`.
     #[must_use]
     pub fn sized(seed: Seed, nodes: u8) -> Self {
-        let draw = |what: &str, low, high| seed.of(what).between(low, high);
-        let small = |what: &str, low, high| u8::try_from(draw(what, low, high)).unwrap_or(1);
-        let many_copies = nodes >= 5 && draw("copies", 0, 3) == 0;
+        let sample = |label: &str, low, high| seed.of(label).between(low, high);
+        let small = |label: &str, low, high| u8::try_from(sample(label, low, high)).unwrap_or(1);
+        let five_replicas = nodes >= 5 && sample("copies", 0, 3) == 0;
         // Frequent repair races with in-flight requests. Infrequent repair leaves convergence to
         // hints and read repair.
-        let (interval_seconds, lag_seconds) = pick(seed.of("pace"), &PACES);
+        let (interval_seconds, lag_seconds) = pick(seed.of("pace"), &REPAIR_SCHEDULES);
         Self {
             nodes,
             spares: 0,
@@ -79,18 +79,18 @@ impl Plan {
             } else {
                 pick(seed.of("partitions"), &[8, 16, 32])
             },
-            copies: if many_copies { 5 } else { 3 },
+            copies: if five_replicas { 5 } else { 3 },
             level: Level::Strict,
             code: None,
             clients: small("clients", 1, 3),
             keys: small("keys", 3, 16),
-            answer_millis: draw("answer", 1_000, 10_000),
+            answer_millis: sample("answer", 1_000, 10_000),
             interval_seconds,
             lag_seconds,
-            blocking_millis: draw("blocking", 0, 8),
+            blocking_millis: sample("blocking", 0, 8),
             segment_kib: pick(seed.of("segments"), &[64, 256, 1_024]),
             hint_seconds: 24 * 3_600,
-            mains: pick(seed.of("mains"), &[Mains::Steady, Mains::Unsteady]),
+            mains: pick(seed.of("mains"), &[PowerMode::Steady, PowerMode::Unsteady]),
             faults: Vec::new(),
         }
     }
@@ -98,7 +98,7 @@ impl Plan {
     /// Generates the fault schedule from a random subset of the `allowed` kinds.
     #[must_use]
     pub fn with_swarm(mut self, seed: Seed, span: Duration, allowed: &[&[Kind]]) -> Self {
-        let mix = Mix::swarm(seed.of("mix"), allowed);
+        let mix = FaultMix::swarm(seed.of("mix"), allowed);
         self.faults = plan(seed.of("faults"), &self.machine_ids(), span, &mix);
         self
     }
@@ -153,7 +153,7 @@ impl Plan {
             attached_max: ByteCount::kib(4),
             bodies_max: 64,
         };
-        let answer = self.answer();
+        let timeout = self.answer();
         ClusterOptions {
             nodes: self.nodes,
             gateways: 0,
@@ -162,7 +162,7 @@ impl Plan {
             partitions: self.partitions,
             limits,
             code: self.code,
-            patience: Timeouts { answer, ..Timeouts::default() },
+            patience: Timeouts { answer: timeout, ..Timeouts::default() },
             segment_size: ByteCount::kib(self.segment_kib),
             repair: RepairSettings {
                 interval: Duration::from_secs(self.interval_seconds),
@@ -178,9 +178,9 @@ impl Plan {
             },
             collection: GcSettings {
                 // Twice the maximum request duration under this configuration.
-                read_grace: answer * 6,
-                read_grace_min: answer * 6,
-                uploads_kept: answer * 9,
+                read_grace: timeout * 6,
+                read_grace_min: timeout * 6,
+                uploads_kept: timeout * 9,
                 ..GcSettings::default()
             },
         }
@@ -188,4 +188,4 @@ impl Plan {
 }
 
 /// Pairs of repair interval and tombstone purge lag, in seconds.
-const PACES: [(u64, u64); 4] = [(600, 3_600), (600, 3_600), (20, 60), (5, 15)];
+const REPAIR_SCHEDULES: [(u64, u64); 4] = [(600, 3_600), (600, 3_600), (20, 60), (5, 15)];

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Plan, Report, RunOptions};
 use crate::entropy::{Seed, mix};
-use crate::faults::{self, CLOCKS, Fault, Kind, Machines, NETWORK};
+use crate::faults::{self, CLOCKS, Fault, FaultTarget, Kind, NETWORK};
 use crate::trace::{Digest, Event};
 use crate::world::{SimNode, World, WorldOptions, simulate};
 
@@ -35,14 +35,14 @@ pub const ECHO: ServiceId = ServiceId(2);
 pub const STREAM: ServiceId = ServiceId(3);
 
 /// The request timeout.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The recovery time after healing. It covers an idle timeout and a new dial.
-const SETTLING: Duration = Duration::from_secs(10);
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// Generates the plan for `seed`.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let kinds: [&[Kind]; 3] = [NETWORK, CLOCKS, &[Kind::Crash, Kind::CrashAll, Kind::Pause]];
     Plan { clients: 2, ..Plan::sized(seed, 3) }.with_swarm(seed, span, &kinds)
 }
@@ -59,7 +59,7 @@ struct Write {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Done,
-    Never,
+    Failed,
     Unknown,
 }
 
@@ -67,7 +67,7 @@ enum Outcome {
 #[derive(Default)]
 struct Ledger {
     issued: u64,
-    told: BTreeMap<OperationId, (NodeId, Outcome)>,
+    outcomes: BTreeMap<OperationId, (NodeId, Outcome)>,
     applied: BTreeMap<OperationId, Vec<NodeId>>,
     operations: BTreeMap<&'static str, u64>,
     violations: Vec<String>,
@@ -91,7 +91,7 @@ struct Diskless {
     clients: u8,
 }
 
-impl Machines for Diskless {
+impl FaultTarget for Diskless {
     fn restart(&self, node: NodeId) {
         start(&self.world, &self.ledger, self.clients, node);
     }
@@ -119,9 +119,9 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> Report {
     nodes.iter().for_each(|node| machines.restart(*node));
 
     world.time().sleep(Duration::from_secs(1)).await;
-    faults::carry_out(&world, &plan.faults, &machines).await;
+    faults::run_schedule(&world, &plan.faults, &machines).await;
     faults::heal(&world, &nodes, &machines);
-    world.time().sleep(SETTLING).await;
+    world.time().sleep(RECOVERY_TIME).await;
 
     check_settled(&world, &ledger).await;
     nodes.iter().for_each(|node| world.stop(*node));
@@ -217,8 +217,8 @@ impl Handler for Peer {
         while let Some(piece) = stream.receiver.next().await.map_err(failed)? {
             digest = mix(digest ^ Digest::of(&piece).0);
         }
-        let answer = Bytes::copy_from_slice(&digest.to_le_bytes());
-        stream.sender.send(answer).await.map_err(failed)?;
+        let response = Bytes::copy_from_slice(&digest.to_le_bytes());
+        stream.sender.send(response).await.map_err(failed)?;
         stream.sender.finish().await.map_err(failed)
     }
 }
@@ -235,8 +235,8 @@ impl Client {
     async fn work(self) {
         loop {
             self.sim.clock.sleep(Duration::from_millis(10 + self.entropy.below(90))).await;
-            let place = usize::try_from(self.entropy.below(self.peers.len() as u64));
-            let peer = self.peers[place.unwrap_or_default()];
+            let index = usize::try_from(self.entropy.below(self.peers.len() as u64));
+            let peer = self.peers[index.unwrap_or_default()];
             let (service, outcome) = match self.entropy.below(10) {
                 0..6 => ("write", self.write(peer).await),
                 6..9 => ("echo", self.echo(peer).await),
@@ -247,22 +247,22 @@ impl Client {
     }
 
     fn count(&self, service: &'static str, peer: NodeId, outcome: &Result<(), PeerError>) {
-        let word = match outcome {
+        let label = match outcome {
             Ok(()) => "done",
             Err(error) if error.certainly_not_done() => "not done",
             Err(_) => "unknown",
         };
-        *self.ledger.lock().operations.entry(word).or_default() += 1;
+        *self.ledger.lock().operations.entry(label).or_default() += 1;
         if let Some(world) = self.world.upgrade() {
             let from = self.sim.node;
             let digest = Digest::NONE;
-            let event = Event { from, to: peer, kind: service, number: 0, digest, outcome: word };
+            let event = Event { from, to: peer, kind: service, number: 0, digest, outcome: label };
             world.trace().record(event);
         }
     }
 
     fn deadline(&self) -> quorate::env::Monotonic {
-        self.sim.clock.monotonic() + PATIENCE
+        self.sim.clock.monotonic() + REQUEST_TIMEOUT
     }
 
     async fn write(&self, peer: NodeId) -> Result<(), PeerError> {
@@ -272,18 +272,18 @@ impl Client {
             let operation = OperationId(ledger.issued);
             // The outcome is unknown until the peer responds, and remains unknown if this node
             // crashes.
-            ledger.told.insert(operation, (peer, Outcome::Unknown));
+            ledger.outcomes.insert(operation, (peer, Outcome::Unknown));
             operation
         };
         let body = encode_message(&Write { operation }).unwrap_or_default();
-        let answer = self.sim.transport.call(peer, WRITE, body.into(), self.deadline()).await;
-        let outcome = match &answer {
+        let response = self.sim.transport.call(peer, WRITE, body.into(), self.deadline()).await;
+        let outcome = match &response {
             Ok(_) => Outcome::Done,
-            Err(error) if error.certainly_not_done() => Outcome::Never,
+            Err(error) if error.certainly_not_done() => Outcome::Failed,
             Err(_) => Outcome::Unknown,
         };
-        self.ledger.lock().told.insert(operation, (peer, outcome));
-        answer.map(|_| ())
+        self.ledger.lock().outcomes.insert(operation, (peer, outcome));
+        response.map(|_| ())
     }
 
     fn bytes(&self, length: u64) -> Bytes {
@@ -292,8 +292,8 @@ impl Client {
 
     async fn echo(&self, peer: NodeId) -> Result<(), PeerError> {
         let sent = Message { body: self.bytes(4), attachment: self.bytes(64) };
-        let heard = self.sim.transport.call(peer, ECHO, sent.clone(), self.deadline()).await?;
-        if heard != sent {
+        let received = self.sim.transport.call(peer, ECHO, sent.clone(), self.deadline()).await?;
+        if received != sent {
             self.violation("an echo response differs from its request");
         }
         Ok(())
@@ -309,16 +309,16 @@ impl Client {
             stream.sender.send(piece).await?;
         }
         stream.sender.finish().await?;
-        while let Some(answer) = stream.receiver.next().await? {
-            if answer[..] != digest.to_le_bytes() {
+        while let Some(response) = stream.receiver.next().await? {
+            if response[..] != digest.to_le_bytes() {
                 self.violation("the digest of a stream differs from the sent data");
             }
         }
         Ok(())
     }
 
-    fn violation(&self, what: &str) {
-        self.ledger.lock().violations.push(what.to_owned());
+    fn violation(&self, message: &str) {
+        self.ledger.lock().violations.push(message.to_owned());
     }
 }
 
@@ -333,7 +333,7 @@ async fn check_settled(world: &Arc<World>, ledger: &SharedLedger) {
     }
     world.time().sleep(Duration::from_secs(3)).await;
     for peer in nodes.iter().filter(|node| **node != probe.node) {
-        let deadline = probe.clock.monotonic() + PATIENCE;
+        let deadline = probe.clock.monotonic() + REQUEST_TIMEOUT;
         let request = Message::from(b"still there?".to_vec());
         if let Err(error) = probe.transport.call(*peer, ECHO, request, deadline).await {
             ledger.lock().violations.push(format!("after healing: {error}"));
@@ -342,8 +342,8 @@ async fn check_settled(world: &Arc<World>, ledger: &SharedLedger) {
     let peers = probe.gossip.peers();
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
     if up != nodes.len() {
-        let what = format!("after healing: gossip reports {up} of {} nodes as up", nodes.len());
-        ledger.lock().violations.push(what);
+        let message = format!("after healing: gossip reports {up} of {} nodes as up", nodes.len());
+        ledger.lock().violations.push(message);
     }
 }
 
@@ -351,14 +351,14 @@ async fn check_settled(world: &Arc<World>, ledger: &SharedLedger) {
 fn check_ledger(ledger: &SharedLedger) {
     let mut ledger = ledger.lock();
     let mut violations = Vec::new();
-    for (operation, (peer, outcome)) in &ledger.told {
+    for (operation, (peer, outcome)) in &ledger.outcomes {
         let applied = ledger.applied.get(operation).map_or(&[][..], Vec::as_slice);
-        let right = match outcome {
+        let consistent = match outcome {
             Outcome::Done => applied == [*peer],
-            Outcome::Never => applied.is_empty(),
+            Outcome::Failed => applied.is_empty(),
             Outcome::Unknown => applied.is_empty() || applied == [*peer],
         };
-        if !right {
+        if !consistent {
             violations.push(format!(
                 "write {} to {} had outcome {outcome:?} but was applied on {applied:?}",
                 operation.0,

@@ -21,31 +21,33 @@ use quorate::registry::BucketRecord;
 use quorate::replication::Outcome;
 use quorate::types::Key;
 
-use super::objects::body::{End, SimBody, bytes_of, md5_of};
+use super::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use super::objects::history::WriteId;
-use super::stage::{self, Curtain, Found, Stage};
+use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};
-use crate::cluster::{Cluster, Started};
+use crate::cluster::{Cluster, StartCallback};
 use crate::coverage::Counts;
 use crate::entropy::Seed;
-use crate::faults::{CLOCKS, DISKS, Fault, Kind, MACHINES, NETWORK, PlannedFault, RUIN, pick};
+use crate::faults::{
+    CLOCKS, DESTRUCTIVE, DISKS, Fault, Kind, MACHINES, NETWORK, PlannedFault, pick,
+};
 use crate::world::{SimNode, simulate};
 
 /// The bucket that the scenario uses.
 const BUCKET: &str = "set";
 
 /// The time after healing within which every element must be readable.
-const READABLE: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The maximum duration of an operation.
-const OPERATION_MAX: Duration = Duration::from_secs(90);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The recorded length and write outcome of one element.
 #[derive(Clone, Copy)]
 struct Element {
     length: usize,
     acknowledged: bool,
-    never: bool,
+    failed: bool,
 }
 
 #[derive(Default)]
@@ -64,24 +66,24 @@ impl Ledger {
 
 /// The state shared by all clients.
 struct State {
-    curtain: Curtain,
+    phase: SharedPhase,
     ledger: Mutex<Ledger>,
 }
 
 impl State {
-    fn violate(&self, what: String) {
-        self.ledger.lock().violations.push(what);
+    fn record_violation(&self, violation: String) {
+        self.ledger.lock().violations.push(violation);
     }
 }
 
 /// Generates the plan for `seed`. Half of the plans get an extra fault that wipes a machine.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let plan = Plan {
         answer_millis: seed.of("answer").between(500, 3_000),
         ..Plan::sized(seed, pick(seed.of("nodes"), &[3, 3, 3, 5]))
     };
-    let mut plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN, CLOCKS]);
+    let mut plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, DESTRUCTIVE, CLOCKS]);
     if seed.of("emptied").happens(500) {
         let span = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let node = plan.node_ids()[0];
@@ -103,28 +105,28 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
-    let state = Arc::new(State { curtain: Curtain::default(), ledger: Mutex::default() });
-    let cluster = stage::cluster_of(&world, plan, clients(&state))?;
-    if let Err(error) = conduct(&cluster, &state, plan).await {
-        state.violate(format!("I8: {error:#}"));
+    let world = phases::create_world(seed, plan, options);
+    let state = Arc::new(State { phase: SharedPhase::default(), ledger: Mutex::default() });
+    let cluster = phases::create_cluster(&world, plan, clients(&state))?;
+    if let Err(error) = run_phases(&cluster, &state, plan).await {
+        state.record_violation(format!("I8: {error:#}"));
     }
-    let found = {
+    let findings = {
         let ledger = state.ledger.lock();
-        Found {
+        Findings {
             operations: ledger.operations.clone(),
             violations: ledger.violations.clone(),
             more_lines: Vec::new(),
         }
     };
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns an adding client and a listing client on each node that starts.
-fn clients(state: &Arc<State>) -> Started {
+fn clients(state: &Arc<State>) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.curtain.stage() != Stage::After {
+        if state.phase.stage() != Phase::After {
             let adder = Client::new(&state, node, sim);
             sim.tasks.spawn("adder", Box::pin(adder.add())).detach();
             let lister = Client::new(&state, node, sim);
@@ -133,30 +135,32 @@ fn clients(state: &Arc<State>) -> Started {
     })
 }
 
-async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
-    stage::found(cluster, plan, BUCKET).await?;
-    state.curtain.enter(Stage::Faults);
-    stage::suffer(cluster, plan).await;
-    state.curtain.enter(Stage::After);
-    stage::heal_all(cluster);
-    stage::end_changes(cluster, plan).await?;
-    all_readable(cluster, state).await?;
-    stage::restart_all(cluster);
-    all_readable(cluster, state).await?;
+async fn run_phases(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
+    phases::bootstrap(cluster, plan, BUCKET).await?;
+    state.phase.enter(Phase::Faults);
+    phases::inject_faults(cluster, plan).await;
+    state.phase.enter(Phase::After);
+    phases::heal_all(cluster);
+    phases::finish_membership_changes(cluster, plan).await?;
+    wait_until_readable(cluster, state).await?;
+    phases::restart_all(cluster);
+    wait_until_readable(cluster, state).await?;
     super::health::is_not_critical(cluster).await
 }
 
 /// Waits until every gateway can list and read every element.
-async fn all_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyhow::Result<()> {
+async fn wait_until_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + READABLE;
+    let until = time.elapsed() + RECOVERY_TIMEOUT;
     for node in cluster.all_up(Duration::from_secs(30)).await? {
         let clock: Arc<dyn Clock> = Arc::clone(&node.seams.clock);
         let entropy: Arc<dyn Entropy> = node.seams.entropy.fork("audit");
         let client = Client { state: Arc::clone(state), node, clock, entropy };
         while let Err(error) = client.read_all().await {
             if time.elapsed() >= until {
-                bail!("not all elements are readable {READABLE:?} after healing: {error:#}");
+                bail!(
+                    "not all elements are readable {RECOVERY_TIMEOUT:?} after healing: {error:#}"
+                );
             }
             time.sleep(Duration::from_secs(1)).await;
         }
@@ -184,12 +188,12 @@ impl Client {
 
     /// Sleeps for a random time and returns whether the client should continue, or `None` during
     /// setup.
-    async fn pause(&self, most: u64) -> Option<bool> {
-        self.clock.sleep(Duration::from_millis(10 + self.entropy.below(most))).await;
-        match self.state.curtain.stage() {
-            Stage::Before => None,
-            Stage::Faults => Some(true),
-            Stage::After => Some(false),
+    async fn pause(&self, max: u64) -> Option<bool> {
+        self.clock.sleep(Duration::from_millis(10 + self.entropy.below(max))).await;
+        match self.state.phase.stage() {
+            Phase::Before => None,
+            Phase::Faults => Some(true),
+            Phase::After => Some(false),
         }
     }
 
@@ -201,29 +205,35 @@ impl Client {
                 Some(false) => return,
             }
             let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
-            let deadline = deadline_in(&*self.clock, OPERATION_MAX);
+            let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let added = Box::pin(self.add_one(&bucket));
             if timeout_at(&*self.clock, deadline, added).await.is_none() {
-                self.state.violate(format!("I8: a PUT took longer than {OPERATION_MAX:?}"));
+                self.state
+                    .record_violation(format!("I8: a PUT took longer than {OPERATION_TIMEOUT:?}"));
             }
         }
     }
 
     async fn add_one(&self, bucket: &BucketRecord) {
-        let most = if self.entropy.below(5) == 0 { 9_000 } else { 500 };
-        let length = usize::try_from(self.entropy.below(most)).unwrap_or_default();
+        let max = if self.entropy.below(5) == 0 { 9_000 } else { 500 };
+        let length = usize::try_from(self.entropy.below(max)).unwrap_or_default();
         let number = {
             let mut ledger = self.state.ledger.lock();
             let number = ledger.elements.len() as u64 + 1;
-            let element = Element { length, acknowledged: false, never: false };
+            let element = Element { length, acknowledged: false, failed: false };
             ledger.elements.insert(number, element);
             number
         };
         let Ok(key) = key(number) else { return };
         let write = WriteId(number);
-        let (clock, draws) = (Arc::clone(&self.clock), self.entropy.fork("body"));
-        let mut body =
-            SimBody::new(bytes_of(write, length), md5_of(write, 0), End::Whole, clock, draws);
+        let (clock, entropy) = (Arc::clone(&self.clock), self.entropy.fork("body"));
+        let mut body = SimBody::new(
+            bytes_of(write, length),
+            md5_of(write, 0),
+            BodyEnd::Complete,
+            clock,
+            entropy,
+        );
         let object = NewObject::default();
         let result = self
             .node
@@ -232,7 +242,7 @@ impl Client {
             .await;
         let mut ledger = self.state.ledger.lock();
         let Some(element) = ledger.elements.get_mut(&number) else { return };
-        let word = match result {
+        let outcome = match result {
             Ok(_) => {
                 element.acknowledged = true;
                 "added"
@@ -243,11 +253,11 @@ impl Client {
                 | CatalogError::Internal { .. },
             ) => "add unknown",
             Err(_) => {
-                element.never = true;
+                element.failed = true;
                 "not added"
             }
         };
-        *ledger.operations.entry(word).or_default() += 1;
+        *ledger.operations.entry(outcome).or_default() += 1;
     }
 
     async fn list(self) {
@@ -258,11 +268,11 @@ impl Client {
                 Some(false) => return,
             }
             let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
-            let word = match Box::pin(self.list_once(&bucket)).await {
+            let outcome = match Box::pin(self.list_once(&bucket)).await {
                 Ok(_) => "listed",
                 Err(_) => "list failed",
             };
-            *self.state.ledger.lock().operations.entry(word).or_default() += 1;
+            *self.state.ledger.lock().operations.entry(outcome).or_default() += 1;
         }
     }
 
@@ -274,10 +284,10 @@ impl Client {
         loop {
             let page = self.node.catalog.list_objects(bucket, &request).await?;
             for entry in page.entries {
-                let ListEntry::Object(head) = entry else { continue };
-                let text = String::from_utf8_lossy(head.key.as_bytes()).into_owned();
+                let ListEntry::Object(record) = entry else { continue };
+                let text = String::from_utf8_lossy(record.key.as_bytes()).into_owned();
                 let number = text.rsplit('/').next().and_then(|number| number.parse().ok());
-                self.saw(number.unwrap_or(0), &mut seen);
+                self.check_listed(number.unwrap_or(0), &mut seen);
             }
             match page.next {
                 Some(next) => request.after = next,
@@ -287,26 +297,28 @@ impl Client {
         if let Some(missing) = expected.difference(&seen).next() {
             let via = self.node.coordinator.site().node.short();
             let at = self.clock.wall().0 % 1_000_000;
-            self.state.violate(format!("I2: element {missing} is not listed via {via} ({at} ms)"));
+            self.state.record_violation(format!(
+                "I2: element {missing} is not listed via {via} ({at} ms)"
+            ));
         }
         Ok(seen)
     }
 
-    fn saw(&self, number: u64, seen: &mut BTreeSet<u64>) {
+    fn check_listed(&self, number: u64, seen: &mut BTreeSet<u64>) {
         let known = self.state.ledger.lock().elements.get(&number).copied();
         match known {
-            None => {
-                self.state.violate(format!("I5: element {number} is listed but was never added"))
-            }
-            Some(element) if element.never => {
-                self.state.violate(format!(
+            None => self
+                .state
+                .record_violation(format!("I5: element {number} is listed but was never added")),
+            Some(element) if element.failed => {
+                self.state.record_violation(format!(
                     "I9: element {number} is listed, but its PUT was reported as failed"
                 ));
             }
             Some(_) => {}
         }
         if !seen.insert(number) {
-            self.state.violate(format!("I2: element {number} is listed twice"));
+            self.state.record_violation(format!("I2: element {number} is listed twice"));
         }
     }
 
@@ -329,7 +341,7 @@ impl Client {
                 bytes.extend_from_slice(&piece.map_err(failed)?);
             }
             if bytes != bytes_of(WriteId(number), element.length) {
-                self.state.violate(format!("I5: element {number} has the wrong content"));
+                self.state.record_violation(format!("I5: element {number} has the wrong content"));
             }
         }
         Ok(())

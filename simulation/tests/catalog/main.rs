@@ -32,24 +32,24 @@ use quorate::ring::PartitionCount;
 use quorate::store::Family;
 use quorate::types::{Key, NodeId, UploadId};
 use quorate_simulation::body::ReadyBody;
-use quorate_simulation::cluster::{Cluster, ClusterOptions, Started};
-use quorate_simulation::coverage::Armed;
+use quorate_simulation::cluster::{Cluster, ClusterOptions, StartCallback};
+use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::tasks::SimTasks;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
 /// A running cluster and the task schedulers of its nodes.
-struct Rig {
+struct TestCluster {
     cluster: Arc<Cluster>,
     tasks: Arc<Mutex<BTreeMap<NodeId, Arc<SimTasks>>>>,
 }
 
-impl Rig {
+impl TestCluster {
     fn world(&self) -> &Arc<World> {
         self.cluster.world()
     }
 
-    async fn pause(&self, seconds: u64) {
+    async fn sleep(&self, seconds: u64) {
         self.world().time().sleep(Duration::from_secs(seconds)).await;
     }
 
@@ -73,7 +73,7 @@ impl Rig {
     }
 
     /// Partitions two groups of nodes from each other.
-    fn split(&self, some: &[u8], others: &[u8]) {
+    fn partition(&self, some: &[u8], others: &[u8]) {
         self.links(some, others, |from, to| self.world().network().cut(from, to));
     }
 
@@ -115,27 +115,31 @@ async fn put(node: &Node, bucket: &BucketRecord, key: &str, bytes: usize) -> Put
 type Put = Result<PutReceipt, CatalogError>;
 
 /// Runs `test` on an initialized cluster of `nodes` nodes.
-fn with_cluster<F: Future<Output = ()>>(nodes: u8, seed: u64, test: impl FnOnce(Arc<Rig>) -> F) {
+fn with_cluster<F: Future<Output = ()>>(
+    nodes: u8,
+    seed: u64,
+    test: impl FnOnce(Arc<TestCluster>) -> F,
+) {
     with_options(ClusterOptions { nodes, ..ClusterOptions::default() }, seed, test);
 }
 
 fn with_options<F: Future<Output = ()>>(
     options: ClusterOptions,
     seed: u64,
-    test: impl FnOnce(Arc<Rig>) -> F,
+    test: impl FnOnce(Arc<TestCluster>) -> F,
 ) {
     let run = async move {
         let world = World::new(Seed(seed), WorldOptions::default());
         let tasks: Arc<Mutex<BTreeMap<NodeId, Arc<SimTasks>>>> = Arc::default();
         let known = Arc::clone(&tasks);
-        let started: Started =
+        let started: StartCallback =
             Box::new(move |_, sim| drop(known.lock().insert(sim.node, Arc::clone(&sim.tasks))));
         let cluster = Cluster::new(&world, options, started).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         cluster.init().await.unwrap();
-        let rig = Arc::new(Rig { cluster: Arc::clone(&cluster), tasks });
-        rig.pause(3).await;
-        test(rig).await;
+        let harness = Arc::new(TestCluster { cluster: Arc::clone(&cluster), tasks });
+        harness.sleep(3).await;
+        test(harness).await;
         world.shut_down();
         assert_eq!(world.panics(), Vec::<String>::new());
         assert_eq!(cluster.failures(), Vec::<String>::new());
@@ -145,7 +149,7 @@ fn with_options<F: Future<Output = ()>>(
 }
 
 #[test]
-fn a_cluster_of_more_members_than_gossip_carries_is_refused_at_once() {
+fn cluster_too_large_for_gossip_is_rejected_immediately() {
     simulate(async {
         let world = World::new(Seed(1), WorldOptions::default());
         let cluster = Cluster::new(&world, ClusterOptions::default(), Box::new(|_, _| {})).unwrap();
@@ -153,9 +157,9 @@ fn a_cluster_of_more_members_than_gossip_carries_is_refused_at_once() {
         let nodes = cluster.all_up(Duration::from_secs(10)).await.unwrap();
         let partitions = PartitionCount::new(16).unwrap();
 
-        let refused = nodes[0].membership.init(441, partitions, Duration::from_secs(60)).await;
+        let rejected = nodes[0].membership.init(441, partitions, Duration::from_secs(60)).await;
 
-        let reason = refused.unwrap_err().to_string();
+        let reason = rejected.unwrap_err().to_string();
         assert_eq!(reason, "a cluster of 441 nodes is too large: gossip carries 440 members");
         world.shut_down();
         cluster.clear();
@@ -165,22 +169,22 @@ fn a_cluster_of_more_members_than_gossip_carries_is_refused_at_once() {
 
 const SIZES: [usize; 3] = [100, 2_000, 30_000];
 
-async fn puts(rig: &Rig, bucket: &BucketRecord, word: &str) {
+async fn put_objects(harness: &TestCluster, bucket: &BucketRecord, prefix: &str) {
     for number in 0..12 {
-        let key = format!("{word}-{number}");
-        put(&rig.node(1), bucket, &key, SIZES[number % 3]).await.unwrap();
+        let key = format!("{prefix}-{number}");
+        put(&harness.node(1), bucket, &key, SIZES[number % 3]).await.unwrap();
     }
 }
 
-/// Reads all objects that [`puts`] wrote and checks their sizes.
-async fn gets(node: &Node, bucket: &BucketRecord, word: &str) {
+/// Reads all objects that [`put_objects`] wrote and checks their sizes.
+async fn read_objects(node: &Node, bucket: &BucketRecord, prefix: &str) {
     for number in 0..12 {
-        let key = Key::new(format!("{word}-{number}").into_bytes()).unwrap();
-        gets_all(node, bucket, &key, SIZES[number % 3]).await;
+        let key = Key::new(format!("{prefix}-{number}").into_bytes()).unwrap();
+        assert_object_size(node, bucket, &key, SIZES[number % 3]).await;
     }
 }
 
-async fn gets_all(node: &Node, bucket: &BucketRecord, key: &Key, size: usize) {
+async fn assert_object_size(node: &Node, bucket: &BucketRecord, key: &Key, size: usize) {
     let reader = node.catalog.get_object(bucket, key, None).await.unwrap();
     let bytes: Vec<_> = reader.read(0..reader.head.size).collect().await;
     let bytes: usize = bytes.into_iter().map(|piece| piece.unwrap().len()).sum();
@@ -188,157 +192,157 @@ async fn gets_all(node: &Node, bucket: &BucketRecord, key: &Key, size: usize) {
 }
 
 #[test]
-fn an_emptied_member_takes_writes_and_counts_for_none_until_it_is_rebuilt() {
-    with_cluster(3, 1, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        puts(&rig, &bucket, "before").await;
-        let was = rig.node(3).membership.identity();
+fn wiped_member_does_not_count_toward_quorums_until_rebuilt() {
+    with_cluster(3, 1, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        put_objects(&harness, &bucket, "before").await;
+        let before = harness.node(3).membership.identity();
 
-        rig.crash(2);
-        rig.cluster.wipe(World::node_id(3)).unwrap();
-        rig.start(3).await;
-        rig.pause(30).await;
+        harness.crash(2);
+        harness.cluster.wipe(World::node_id(3)).unwrap();
+        harness.start(3).await;
+        harness.sleep(30).await;
 
-        let emptied = rig.node(3);
-        let now = emptied.membership.identity();
-        assert_eq!((now.node, now.cluster), (was.node, was.cluster));
-        assert!(now.disk != was.disk && now.boot > was.boot + 1_000 && now.rebuilding);
+        let wiped = harness.node(3);
+        let now = wiped.membership.identity();
+        assert_eq!((now.node, now.cluster), (before.node, before.cluster));
+        assert!(now.disk != before.disk && now.boot > before.boot + 1_000 && now.rebuilding);
         assert!(
-            emptied.directory.bucket("tests").is_some(),
+            wiped.directory.bucket("tests").is_some(),
             "the node must have restored the registry"
         );
         // Two of three replicas accept the write, but one of them is rebuilding and does not count.
-        let refused = put(&rig.node(1), &bucket, "meanwhile", 100).await;
-        assert!(matches!(refused, Err(CatalogError::Unavailable { .. })), "{refused:?}");
+        let rejected = put(&harness.node(1), &bucket, "meanwhile", 100).await;
+        assert!(matches!(rejected, Err(CatalogError::Unavailable { .. })), "{rejected:?}");
 
-        rig.start(2).await;
-        puts(&rig, &bucket, "after").await;
-        rig.pause(120).await;
-        assert!(!emptied.membership.identity().rebuilding, "the node must be rebuilt");
+        harness.start(2).await;
+        put_objects(&harness, &bucket, "after").await;
+        harness.sleep(120).await;
+        assert!(!wiped.membership.identity().rebuilding, "the node must be rebuilt");
 
-        rig.crash(3);
-        rig.start(3).await;
+        harness.crash(3);
+        harness.start(3).await;
         assert!(
-            !rig.node(3).membership.identity().rebuilding,
+            !harness.node(3).membership.identity().rebuilding,
             "the completed rebuild must survive a restart"
         );
-        assert_eq!(*rig.node(3).membership.verdict().borrow(), None);
-        rig.crash(1);
-        rig.crash(2);
-        rig.pause(6).await;
+        assert_eq!(*harness.node(3).membership.verdict().borrow(), None);
+        harness.crash(1);
+        harness.crash(2);
+        harness.sleep(6).await;
         let alone = bucket.at_level(Some(Level::Eventual)).unwrap();
-        gets(&rig.node(3), &alone, "before").await;
-        gets(&rig.node(3), &alone, "after").await;
+        read_objects(&harness.node(3), &alone, "before").await;
+        read_objects(&harness.node(3), &alone, "after").await;
     });
 }
 
 #[test]
-fn a_node_with_a_wrong_clock_stamps_no_sloppy_write() {
-    with_cluster(3, 2, |rig| async move {
-        let bucket = rig.bucket(Level::Eventual).await;
-        rig.world().wall(World::node_id(1)).unwrap().jump(20_000);
-        rig.pause(8).await;
+fn skewed_node_does_not_timestamp_sloppy_writes() {
+    with_cluster(3, 2, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
+        harness.world().wall(World::node_id(1)).unwrap().jump(20_000);
+        harness.sleep(8).await;
 
-        let honest = rig.node(2).seams.clock.wall().0;
-        let stamped = put(&rig.node(1), &bucket, "k", 100).await.unwrap().head.modified.0;
-        assert!(stamped.abs_diff(honest) < 5_000, "{stamped} is not near {honest}");
+        let true_time = harness.node(2).seams.clock.wall().0;
+        let timestamp = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified.0;
+        assert!(timestamp.abs_diff(true_time) < 5_000, "{timestamp} is not near {true_time}");
 
-        rig.crash(2);
-        rig.crash(3);
-        rig.pause(6).await;
-        let alone = put(&rig.node(1), &bucket, "k", 100).await.unwrap_err().to_string();
+        harness.crash(2);
+        harness.crash(3);
+        harness.sleep(6).await;
+        let alone = put(&harness.node(1), &bucket, "k", 100).await.unwrap_err().to_string();
         assert!(alone.contains("CLOCK_SKEW"), "{alone}");
 
-        rig.start(2).await;
-        rig.start(3).await;
-        rig.world().wall(World::node_id(1)).unwrap().set_right();
-        rig.pause(8).await;
-        put(&rig.node(1), &bucket, "k", 100).await.unwrap();
+        harness.start(2).await;
+        harness.start(3).await;
+        harness.world().wall(World::node_id(1)).unwrap().set_right();
+        harness.sleep(8).await;
+        put(&harness.node(1), &bucket, "k", 100).await.unwrap();
     });
 }
 
 #[test]
-fn a_clock_that_was_ahead_keeps_nobody_from_writing_to_an_only_owner() {
-    with_cluster(3, 6, |rig| async move {
+fn corrected_clock_does_not_block_writes_to_a_single_replica() {
+    with_cluster(3, 6, |harness| async move {
         let name = "alone".parse().unwrap();
         let owner = OwnerId("o".to_owned());
         let request = CreateBucket { n: Some(1), ..CreateBucket::new(name, owner, Level::Strict) };
-        let directory = rig.node(1).directory.clone();
+        let registry = harness.node(1).directory.clone();
         let bucket = loop {
-            match directory.create_bucket(request.clone()).await {
+            match registry.create_bucket(request.clone()).await {
                 Ok(bucket) => break bucket,
-                Err(_) => rig.pause(1).await,
+                Err(_) => harness.sleep(1).await,
             }
         };
         for number in [1, 2, 3] {
-            rig.world().wall(World::node_id(number)).unwrap().jump(600_000);
-            drop(put(&rig.node(number), &bucket, "stamped", 100).await);
-            rig.world().wall(World::node_id(number)).unwrap().set_right();
+            harness.world().wall(World::node_id(number)).unwrap().jump(600_000);
+            drop(put(&harness.node(number), &bucket, "stamped", 100).await);
+            harness.world().wall(World::node_id(number)).unwrap().set_right();
         }
-        rig.pause(8).await;
+        harness.sleep(8).await;
 
         for key in 0..20 {
-            put(&rig.node(1), &bucket, &format!("key {key}"), 100).await.unwrap();
+            put(&harness.node(1), &bucket, &format!("key {key}"), 100).await.unwrap();
         }
     });
 }
 
 #[test]
-fn a_node_with_a_slow_clock_passes_writes_on() {
-    with_cluster(3, 5, |rig| async move {
-        let eventual = rig.bucket(Level::Eventual).await;
+fn node_with_a_slow_clock_forwards_writes() {
+    with_cluster(3, 5, |harness| async move {
+        let eventual = harness.bucket(Level::Eventual).await;
         let strict = eventual.at_level(Some(Level::Strict)).unwrap();
-        rig.world().wall(World::node_id(1)).unwrap().jump(-60_000);
-        rig.pause(8).await;
+        harness.world().wall(World::node_id(1)).unwrap().jump(-60_000);
+        harness.sleep(8).await;
 
-        let honest = rig.node(2).seams.clock.wall().0;
+        let true_time = harness.node(2).seams.clock.wall().0;
         for bucket in [&strict, &eventual] {
             for key in ["a", "b", "c"] {
-                let put = put(&rig.node(1), bucket, key, 100).await.unwrap();
-                assert!(put.head.modified.0.abs_diff(honest) < 5_000, "{key}");
+                let put = put(&harness.node(1), bucket, key, 100).await.unwrap();
+                assert!(put.head.modified.0.abs_diff(true_time) < 5_000, "{key}");
             }
         }
     });
 }
 
 #[test]
-fn keys_that_a_wrong_clock_stamped_can_be_written_when_it_is_right_again() {
-    with_cluster(3, 3, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+fn keys_with_future_timestamps_are_writable_after_clock_correction() {
+    with_cluster(3, 3, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         for number in 1..=3 {
-            rig.world().wall(World::node_id(number)).unwrap().jump(3_600_000);
+            harness.world().wall(World::node_id(number)).unwrap().jump(3_600_000);
         }
-        let early = put(&rig.node(1), &bucket, "k", 100).await.unwrap().head.modified;
+        let early = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified;
         for number in 1..=3 {
-            rig.world().wall(World::node_id(number)).unwrap().set_right();
+            harness.world().wall(World::node_id(number)).unwrap().set_right();
         }
-        rig.pause(8).await;
+        harness.sleep(8).await;
 
-        let later = put(&rig.node(2), &bucket, "k", 200).await.unwrap().head.modified;
+        let later = put(&harness.node(2), &bucket, "k", 200).await.unwrap().head.modified;
 
         assert!(later >= early, "{later:?} must not be earlier than {early:?}");
     });
 }
 
 #[test]
-fn a_clock_that_was_ahead_and_was_set_right_keeps_nobody_from_writing() {
-    with_cluster(3, 4, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+fn corrected_clock_does_not_block_writes() {
+    with_cluster(3, 4, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         for jumped in [vec![1], vec![1, 2, 3]] {
             for number in &jumped {
-                rig.world().wall(World::node_id(*number)).unwrap().jump(600_000);
+                harness.world().wall(World::node_id(*number)).unwrap().jump(600_000);
             }
             // The coordinator generates a timestamp whether or not the write succeeds.
-            drop(put(&rig.node(1), &bucket, "stamped", 100).await);
+            drop(put(&harness.node(1), &bucket, "stamped", 100).await);
             for number in &jumped {
-                rig.world().wall(World::node_id(*number)).unwrap().set_right();
+                harness.world().wall(World::node_id(*number)).unwrap().set_right();
             }
-            rig.pause(8).await;
+            harness.sleep(8).await;
 
             for number in 1..=3 {
                 for key in ["a", "b", "c"] {
                     let key = format!("{key} of {number} after {}", jumped.len());
-                    put(&rig.node(number), &bucket, &key, 100).await.unwrap();
+                    put(&harness.node(number), &bucket, &key, 100).await.unwrap();
                 }
             }
         }
@@ -346,126 +350,133 @@ fn a_clock_that_was_ahead_and_was_set_right_keeps_nobody_from_writing() {
 }
 
 #[test]
-fn nodes_that_stamped_nothing_since_they_began_stamp_above_what_they_replace() {
-    with_cluster(3, 24, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        let wrong = |millis| {
-            let wall = |number| rig.world().wall(World::node_id(number)).unwrap();
+fn restarted_nodes_assign_timestamps_above_the_replaced_version() {
+    with_cluster(3, 24, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        let skew_all = |millis| {
+            let wall = |number| harness.world().wall(World::node_id(number)).unwrap();
             (1..=3).for_each(|number| wall(number).jump(millis));
         };
-        wrong(3_600_000);
-        let early = put(&rig.node(1), &bucket, "k", 100).await.unwrap().head.modified;
-        (1..=3).for_each(|number| rig.crash(number));
-        wrong(-3_600_000);
+        skew_all(3_600_000);
+        let early = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified;
+        (1..=3).for_each(|number| harness.crash(number));
+        skew_all(-3_600_000);
         for number in 1..=3 {
-            rig.start(number).await;
+            harness.start(number).await;
         }
-        rig.pause(8).await;
+        harness.sleep(8).await;
 
-        let later = put(&rig.node(2), &bucket, "k", 200).await.unwrap().head.modified;
+        let later = put(&harness.node(2), &bucket, "k", 200).await.unwrap().head.modified;
 
         assert!(later >= early, "{later:?} must not be earlier than {early:?}");
         let key = Key::new(b"k".to_vec()).unwrap();
-        assert_eq!(rig.node(3).catalog.head_object(&bucket, &key, None).await.unwrap().0.size, 200);
+        assert_eq!(
+            harness.node(3).catalog.head_object(&bucket, &key, None).await.unwrap().0.size,
+            200
+        );
     });
 }
 
 #[test]
-fn a_write_begun_before_its_bucket_was_changed_is_begun_again_as_the_bucket_is_now() {
-    with_cluster(3, 4, |rig| async move {
-        let old = rig.bucket(Level::Eventual).await;
-        put(&rig.node(2), &old, "k", 100).await.unwrap();
+fn write_with_stale_bucket_settings_is_retried_with_the_new_settings() {
+    with_cluster(3, 4, |harness| async move {
+        let old = harness.bucket(Level::Eventual).await;
+        put(&harness.node(2), &old, "k", 100).await.unwrap();
 
-        let new = rig.node(3).directory.set_level(&old, Level::Strict).await.unwrap();
-        let receipt = put(&rig.node(2), &old, "k", 200).await.unwrap();
+        let new = harness.node(3).directory.set_level(&old, Level::Strict).await.unwrap();
+        let receipt = put(&harness.node(2), &old, "k", 200).await.unwrap();
 
         assert_eq!((new.epoch, new.level), (old.epoch + 1, Level::Strict));
         assert_eq!(receipt.served.level, Level::Strict);
         // A request that explicitly asks for a level that the bucket no longer allows is rejected.
-        let insists = old.at_level(Some(Level::Eventual)).unwrap();
-        let refused = put(&rig.node(2), &insists, "k", 300).await.unwrap_err();
-        assert!(matches!(refused, CatalogError::Refused { .. }), "{refused}");
+        let explicit = old.at_level(Some(Level::Eventual)).unwrap();
+        let rejected = put(&harness.node(2), &explicit, "k", 300).await.unwrap_err();
+        assert!(matches!(rejected, CatalogError::Refused { .. }), "{rejected}");
         assert!(new.at_level(Some(Level::Quorum)).is_err());
         assert!(new.at_level(Some(Level::All)).is_ok());
     });
 }
 
 #[test]
-fn a_sloppy_bucket_changes_its_level_with_all_members_only_and_says_who_is_missing() {
-    with_cluster(3, 5, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        rig.crash(3);
-        rig.pause(4).await;
+fn sloppy_level_change_needs_all_members_and_names_the_missing_one() {
+    with_cluster(3, 5, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        harness.crash(3);
+        harness.sleep(4).await;
 
-        let refused = rig.node(1).directory.set_level(&bucket, Level::All).await.unwrap_err();
+        let rejected = harness.node(1).directory.set_level(&bucket, Level::All).await.unwrap_err();
 
-        let RegistryError::Unavailable { outcome, reason } = refused else { panic!("{refused}") };
+        let RegistryError::Unavailable { outcome, reason } = rejected else { panic!("{rejected}") };
         assert_eq!(outcome, Outcome::None);
-        let name = rig.node(1).coordinator.peers().name_of(World::node_id(3));
+        let name = harness.node(1).coordinator.peers().name_of(World::node_id(3));
         assert!(reason.contains(&name), "{reason}");
     });
 }
 
 /// Sets a bucket's level, and retries until that succeeds.
-async fn set_level(rig: &Rig, bucket: &BucketRecord, level: Level) -> Arc<BucketRecord> {
-    let directory = rig.node(1).directory.clone();
+async fn set_level(
+    harness: &TestCluster,
+    bucket: &BucketRecord,
+    level: Level,
+) -> Arc<BucketRecord> {
+    let registry = harness.node(1).directory.clone();
     loop {
-        match directory.set_level(bucket, level).await {
+        match registry.set_level(bucket, level).await {
             Ok(bucket) => return bucket,
-            Err(_) => rig.pause(1).await,
+            Err(_) => harness.sleep(1).await,
         }
     }
 }
 
 #[test]
-fn a_bucket_counts_as_sloppy_until_every_member_has_heard_that_it_is_not() {
-    with_cluster(3, 30, |rig| async move {
-        let bucket = rig.bucket(Level::Eventual).await;
-        let directory = rig.node(1).directory.clone();
-        rig.split(&[3], &[1, 2]);
-        let first = directory.set_level(&bucket, Level::Strict).await.unwrap_err();
+fn bucket_counts_as_sloppy_until_all_members_know_its_new_level() {
+    with_cluster(3, 30, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
+        let registry = harness.node(1).directory.clone();
+        harness.partition(&[3], &[1, 2]);
+        let first = registry.set_level(&bucket, Level::Strict).await.unwrap_err();
         assert!(
             matches!(first, RegistryError::Unavailable { outcome: Outcome::Unknown, .. }),
             "{first}"
         );
-        assert_eq!(directory.bucket("tests").unwrap().level, Level::Strict);
+        assert_eq!(registry.bucket("tests").unwrap().level, Level::Strict);
         // A node that missed the change keeps accepting sloppy writes.
-        put(&rig.node(3), &bucket, "k", 100).await.unwrap();
+        put(&harness.node(3), &bucket, "k", 100).await.unwrap();
 
-        let again = directory.set_level(&bucket, Level::Strict).await;
+        let again = registry.set_level(&bucket, Level::Strict).await;
 
         assert!(matches!(again, Err(RegistryError::Unavailable { .. })), "{again:?}");
-        rig.heal(&[3], &[1, 2]);
-        set_level(&rig, &bucket, Level::Strict).await;
-        let late = put(&rig.node(3), &bucket, "k", 200).await.unwrap();
+        harness.heal(&[3], &[1, 2]);
+        set_level(&harness, &bucket, Level::Strict).await;
+        let late = put(&harness.node(3), &bucket, "k", 200).await.unwrap();
         assert_eq!(late.served.level, Level::Strict);
     });
 }
 
 #[test]
-fn a_bucket_that_just_left_a_sloppy_level_is_not_empty_because_a_majority_says_so() {
-    with_cluster(3, 29, |rig| async move {
-        let bucket = rig.bucket(Level::Eventual).await;
-        rig.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
-        rig.split(&[3], &[1, 2]);
-        rig.pause(6).await;
-        put(&rig.node(3), &bucket, "k", 100).await.unwrap();
+fn majority_cannot_prove_a_recently_sloppy_bucket_empty() {
+    with_cluster(3, 29, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
+        harness.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
+        harness.partition(&[3], &[1, 2]);
+        harness.sleep(6).await;
+        put(&harness.node(3), &bucket, "k", 100).await.unwrap();
         // Waits until the node has stopped trying to replicate the write.
-        rig.pause(30).await;
-        rig.heal(&[3], &[1, 2]);
-        let strict = set_level(&rig, &bucket, Level::Strict).await;
-        rig.split(&[3], &[1, 2]);
-        rig.pause(6).await;
-        let directory = rig.node(1).directory.clone();
+        harness.sleep(30).await;
+        harness.heal(&[3], &[1, 2]);
+        let strict = set_level(&harness, &bucket, Level::Strict).await;
+        harness.partition(&[3], &[1, 2]);
+        harness.sleep(6).await;
+        let registry = harness.node(1).directory.clone();
 
-        let early = directory.delete_bucket(&strict).await;
+        let early = registry.delete_bucket(&strict).await;
 
         assert!(matches!(early, Err(RegistryError::Unavailable { .. })), "{early:?}");
-        rig.heal(&[3], &[1, 2]);
+        harness.heal(&[3], &[1, 2]);
         let late = loop {
-            match directory.delete_bucket(&strict).await {
+            match registry.delete_bucket(&strict).await {
                 Err(RegistryError::Unavailable { .. } | RegistryError::BucketChanging) => {
-                    rig.pause(1).await;
+                    harness.sleep(1).await;
                 }
                 late => break late,
             }
@@ -475,46 +486,46 @@ fn a_bucket_that_just_left_a_sloppy_level_is_not_empty_because_a_majority_says_s
 }
 
 #[test]
-fn a_bucket_that_was_sloppy_once_can_be_deleted_while_a_member_is_away() {
-    with_cluster(3, 31, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        let strict = set_level(&rig, &bucket, Level::Strict).await;
-        let node = rig.node(1);
+fn repaired_formerly_sloppy_bucket_can_be_deleted_with_a_member_down() {
+    with_cluster(3, 31, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        let strict = set_level(&harness, &bucket, Level::Strict).await;
+        let node = harness.node(1);
         let since = node.coordinator.site().now();
         node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
-        rig.pause(300).await;
-        rig.crash(3);
-        rig.pause(6).await;
+        harness.sleep(300).await;
+        harness.crash(3);
+        harness.sleep(6).await;
 
         node.directory.delete_bucket(&strict).await.unwrap();
     });
 }
 
 #[test]
-fn a_deleted_bucket_is_known_to_be_gone_after_its_name_was_taken_again_and_all_nodes_restarted() {
-    with_cluster(3, 32, |rig| async move {
-        let old = rig.bucket(Level::Strict).await;
-        let (catalog, key) = (rig.node(1).catalog.clone(), Key::new(UPLOADED).unwrap());
+fn deleted_bucket_is_collected_after_name_reuse_and_restart() {
+    with_cluster(3, 32, |harness| async move {
+        let old = harness.bucket(Level::Strict).await;
+        let (catalog, key) = (harness.node(1).catalog.clone(), Key::new(UPLOADED).unwrap());
         let started = catalog.uploads().create(&old, key.clone(), NewObject::default()).await;
         let upload = started.unwrap().0;
         let mut body = ReadyBody::new(vec![7; 30_000]);
         catalog.uploads().put_part(&old, &key, upload, 1, &mut body).await.unwrap();
         catalog.uploads().abort(&old, &key, upload).await.unwrap();
         catalog.directory().delete_bucket(&old).await.unwrap();
-        let new = rig.bucket(Level::Strict).await;
+        let new = harness.bucket(Level::Strict).await;
         assert_ne!(old.id, new.id);
-        (1..=3).for_each(|number| rig.crash(number));
+        (1..=3).for_each(|number| harness.crash(number));
         for number in 1..=3 {
-            rig.start(number).await;
+            harness.start(number).await;
         }
 
-        rig.pause(600).await;
+        harness.sleep(600).await;
 
-        for node in rig.world().nodes() {
-            let rows = rig.cluster.rows(node);
-            let noted = rows.keys().filter(|(family, _)| *family == Family::Unrefs).count();
+        for node in harness.world().nodes() {
+            let rows = harness.cluster.rows(node);
+            let queued = rows.keys().filter(|(family, _)| *family == Family::Unrefs).count();
             assert_eq!(
-                noted, 0,
+                queued, 0,
                 "{node} still has the upload's parts in its garbage collection queue"
             );
         }
@@ -522,49 +533,51 @@ fn a_deleted_bucket_is_known_to_be_gone_after_its_name_was_taken_again_and_all_n
 }
 
 #[test]
-fn what_was_meant_for_a_bucket_that_is_gone_is_not_done_to_its_successor() {
-    with_cluster(3, 25, |rig| async move {
-        let old = rig.bucket(Level::Strong).await;
-        let node = rig.node(2);
-        let directory = &node.directory;
-        directory.delete_bucket(&old).await.unwrap();
-        let new = rig.bucket(Level::Strong).await;
+fn changes_to_a_deleted_bucket_do_not_affect_its_successor() {
+    with_cluster(3, 25, |harness| async move {
+        let old = harness.bucket(Level::Strong).await;
+        let node = harness.node(2);
+        let registry = &node.directory;
+        registry.delete_bucket(&old).await.unwrap();
+        let new = harness.bucket(Level::Strong).await;
         assert_ne!(old.id, new.id);
 
-        let refused = [
-            directory.set_versioning(&old, Versioning::Enabled).await.map(drop),
-            directory.set_lock(&old, LockRule::default()).await.map(drop),
-            directory.set_level(&old, Level::Strict).await.map(drop),
-            directory.delete_bucket(&old).await,
+        let rejected = [
+            registry.set_versioning(&old, Versioning::Enabled).await.map(drop),
+            registry.set_lock(&old, LockRule::default()).await.map(drop),
+            registry.set_level(&old, Level::Strict).await.map(drop),
+            registry.delete_bucket(&old).await,
         ];
 
-        for refused in refused {
-            assert!(matches!(refused, Err(RegistryError::NoSuchBucket)), "{refused:?}");
+        for rejected in rejected {
+            assert!(matches!(rejected, Err(RegistryError::NoSuchBucket)), "{rejected:?}");
         }
-        assert_eq!(directory.bucket("tests").unwrap(), new);
+        assert_eq!(registry.bucket("tests").unwrap(), new);
     });
 }
 
 #[test]
-fn a_sloppy_bucket_becomes_strong_by_way_of_strict_only() {
-    with_cluster(3, 6, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        let node = rig.node(1);
-        let directory = &node.directory;
+fn sloppy_bucket_must_become_strict_before_strong() {
+    with_cluster(3, 6, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        let node = harness.node(1);
+        let registry = &node.directory;
 
-        let refused = directory.set_level(&bucket, Level::Strong).await.unwrap_err();
-        assert!(matches!(&refused, RegistryError::Refused { reason } if reason.contains("strict")));
+        let rejected = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
+        assert!(
+            matches!(&rejected, RegistryError::Refused { reason } if reason.contains("strict"))
+        );
 
-        directory.set_level(&bucket, Level::Strict).await.unwrap();
-        let early = directory.set_level(&bucket, Level::Strong).await.unwrap_err();
+        registry.set_level(&bucket, Level::Strict).await.unwrap();
+        let early = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
         assert!(matches!(&early, RegistryError::Refused { reason } if reason.contains("repair")));
 
         let since = node.coordinator.site().now();
         node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         let strong = loop {
-            match directory.set_level(&bucket, Level::Strong).await {
+            match registry.set_level(&bucket, Level::Strong).await {
                 Ok(strong) => break strong,
-                Err(RegistryError::Refused { .. }) => rig.pause(1).await,
+                Err(RegistryError::Refused { .. }) => harness.sleep(1).await,
                 Err(other) => panic!("{other}"),
             }
         };
@@ -574,8 +587,12 @@ fn a_sloppy_bucket_becomes_strong_by_way_of_strict_only() {
 
 const UPLOADED: &str = "made/of parts";
 
-/// Starts a multipart completion and disconnects after `patience`.
-async fn cut_off(node: &Node, bucket: &BucketRecord, patience: Duration) -> UploadId {
+/// Starts a multipart completion and disconnects after `timeout`.
+async fn complete_and_disconnect(
+    node: &Node,
+    bucket: &BucketRecord,
+    timeout: Duration,
+) -> UploadId {
     let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
     let catalog = &node.catalog;
     let started = catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
@@ -584,35 +601,35 @@ async fn cut_off(node: &Node, bucket: &BucketRecord, patience: Duration) -> Uplo
     let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
     let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
     let completing = std::pin::pin!(catalog.uploads().complete(bucket, &key, upload, named.into()));
-    let pause = node.seams.clock.sleep(patience);
-    drop(futures_util::future::select(completing, pause).await);
+    let sleep = node.seams.clock.sleep(timeout);
+    drop(futures_util::future::select(completing, sleep).await);
     upload
 }
 
 #[test]
-fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
+fn interrupted_completion_is_atomic() {
     for level in [Level::Strict, Level::Eventual] {
-        let left_half_done = Arc::new(Mutex::new(0));
-        let count = Arc::clone(&left_half_done);
-        with_cluster(3, 17, |rig| async move {
-            let bucket = rig.bucket(level).await;
+        let interrupted = Arc::new(Mutex::new(0));
+        let count = Arc::clone(&interrupted);
+        with_cluster(3, 17, |harness| async move {
+            let bucket = harness.bucket(level).await;
             let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
             for step in 0..40 {
-                let (node, patience) = (rig.node(1), Duration::from_millis(step));
-                let upload = cut_off(&node, &bucket, patience).await;
-                rig.pause(1).await;
+                let (node, timeout) = (harness.node(1), Duration::from_millis(step));
+                let upload = complete_and_disconnect(&node, &bucket, timeout).await;
+                harness.sleep(1).await;
                 let open = node.catalog.uploads().get(&bucket, &key, upload).await.is_ok();
-                let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
-                *count.lock() += u64::from(!open && !made);
+                let created = node.catalog.head_object(&bucket, &key, None).await.is_ok();
+                *count.lock() += u64::from(!open && !created);
 
-                rig.pause(if open { 1 } else { 120 }).await;
+                harness.sleep(if open { 1 } else { 120 }).await;
 
-                let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
-                assert_eq!(made, !open, "{level} after {patience:?}");
+                let created = node.catalog.head_object(&bucket, &key, None).await.is_ok();
+                assert_eq!(created, !open, "{level} after {timeout:?}");
                 if open {
                     node.catalog.uploads().abort(&bucket, &key, upload).await.unwrap();
                 } else {
-                    gets_all(&node, &bucket, &key, 30_000).await;
+                    assert_object_size(&node, &bucket, &key, 30_000).await;
                     node.catalog
                         .delete_object(&bucket, &key, DeletionRequest::default())
                         .await
@@ -621,31 +638,32 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
             }
         });
         // At a sloppy level, the two steps follow each other without waiting for another node.
-        let halves = *left_half_done.lock();
+        let interrupted_count = *interrupted.lock();
         assert!(
-            halves > 0 || level == Level::Eventual,
+            interrupted_count > 0 || level == Level::Eventual,
             "{level}: no completion was interrupted between its steps"
         );
     }
 }
 
 #[test]
-fn an_abort_of_what_was_to_be_completed_completes_it() {
-    let met = Arc::new(Mutex::new(0));
-    let count = Arc::clone(&met);
-    with_cluster(3, 18, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+fn abort_finishes_an_interrupted_completion() {
+    let interrupted = Arc::new(Mutex::new(0));
+    let count = Arc::clone(&interrupted);
+    with_cluster(3, 18, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
         for millis in 0..60 {
             if *count.lock() == 4 {
                 break;
             }
-            let node = rig.node(1);
-            let upload = cut_off(&node, &bucket, Duration::from_millis(millis)).await;
-            rig.pause(1).await;
+            let node = harness.node(1);
+            let upload =
+                complete_and_disconnect(&node, &bucket, Duration::from_millis(millis)).await;
+            harness.sleep(1).await;
             let open = node.catalog.uploads().get(&bucket, &key, upload).await.is_ok();
-            let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
-            *count.lock() += u64::from(!open && !made);
+            let created = node.catalog.head_object(&bucket, &key, None).await.is_ok();
+            *count.lock() += u64::from(!open && !created);
 
             let aborted = node.catalog.uploads().abort(&bucket, &key, upload).await;
 
@@ -659,7 +677,7 @@ fn an_abort_of_what_was_to_be_completed_completes_it() {
             }
         }
     });
-    assert!(*met.lock() > 0, "no completion was interrupted between its steps");
+    assert!(*interrupted.lock() > 0, "no completion was interrupted between its steps");
 }
 
 fn conflicts_counted() -> u64 {
@@ -669,39 +687,39 @@ fn conflicts_counted() -> u64 {
 }
 
 #[test]
-fn what_both_sides_of_a_split_wrote_is_kept_once_and_listed_once() {
+fn partitioned_writes_keep_one_winner_and_report_one_conflict() {
     (6..14).for_each(both_sides_write);
 }
 
 /// Writes the same keys several times on both sides of a network partition. Each key must report
 /// exactly one lost write.
 fn both_sides_write(seed: u64) {
-    with_cluster(5, seed, |rig| async move {
-        let bucket = rig.bucket(Level::Eventual).await;
+    with_cluster(5, seed, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
         let (some, others) = ([1, 2], [3, 4, 5]);
-        put(&rig.node(1), &bucket, "seen-by-both", 50).await.unwrap();
-        rig.pause(2).await;
-        rig.split(&some, &others);
-        rig.pause(5).await;
+        put(&harness.node(1), &bucket, "seen-by-both", 50).await.unwrap();
+        harness.sleep(2).await;
+        harness.partition(&some, &others);
+        harness.sleep(5).await;
         for key in ["seen-by-both", "new"] {
             for size in [99, 100, 101] {
-                put(&rig.node(1), &bucket, key, size).await.unwrap();
-                rig.pause(1).await;
+                put(&harness.node(1), &bucket, key, size).await.unwrap();
+                harness.sleep(1).await;
             }
             for size in [102, 103, 104] {
-                put(&rig.node(4), &bucket, key, size).await.unwrap();
+                put(&harness.node(4), &bucket, key, size).await.unwrap();
             }
         }
         let before = conflicts_counted();
-        rig.heal(&some, &others);
-        rig.pause(90).await;
+        harness.heal(&some, &others);
+        harness.sleep(90).await;
 
         for key in ["seen-by-both", "new"] {
             let key = Key::new(key.as_bytes().to_vec()).unwrap();
             let all = bucket.at_level(Some(Level::All)).unwrap();
-            rig.node(2).catalog.get_object(&all, &key, None).await.unwrap();
-            rig.pause(60).await;
-            let history = rig.node(5).catalog.history(&bucket, &key).await.unwrap();
+            harness.node(2).catalog.get_object(&all, &key, None).await.unwrap();
+            harness.sleep(60).await;
+            let history = harness.node(5).catalog.history(&bucket, &key).await.unwrap();
             let lost: Vec<Option<u64>> = history.lost.iter().map(|lost| lost.size).collect();
             assert_eq!(lost, [Some(101)], "{key:?} with seed {seed}");
             assert_eq!(history.current.unwrap().object.unwrap().0, 104);
@@ -714,54 +732,54 @@ fn both_sides_write(seed: u64) {
 
 #[test]
 fn a_slow_disk_stalls_no_request_whose_quorum_does_not_need_it() {
-    with_cluster(3, 7, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+    with_cluster(3, 7, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         let key = Key::new(b"large-0".to_vec()).unwrap();
-        rig.slow_down(3, Duration::from_secs(2));
-        let began = rig.world().time().elapsed();
+        harness.slow_down(3, Duration::from_secs(2));
+        let started = harness.world().time().elapsed();
 
         for number in 0..20 {
-            put(&rig.node(1), &bucket, &format!("small-{number}"), 100).await.unwrap();
-            put(&rig.node(2), &bucket, &format!("attached-{number}"), 2_000).await.unwrap();
-            put(&rig.node(1), &bucket, &format!("large-{number}"), 30_000).await.unwrap();
-            rig.node(1).catalog.get_object(&bucket, &key, None).await.unwrap();
+            put(&harness.node(1), &bucket, &format!("small-{number}"), 100).await.unwrap();
+            put(&harness.node(2), &bucket, &format!("attached-{number}"), 2_000).await.unwrap();
+            put(&harness.node(1), &bucket, &format!("large-{number}"), 30_000).await.unwrap();
+            harness.node(1).catalog.get_object(&bucket, &key, None).await.unwrap();
         }
         let page = ListObjects { max: 1_000, ..ListObjects::default() };
         for number in 1..=2 {
-            let listed = rig.node(number).catalog.list_objects(&bucket, &page).await.unwrap();
+            let listed = harness.node(number).catalog.list_objects(&bucket, &page).await.unwrap();
             assert_eq!(listed.entries.len(), 60);
         }
 
-        let took = rig.world().time().elapsed() - began;
-        assert!(took < Duration::from_secs(4), "80 requests took {took:?}");
+        let elapsed = harness.world().time().elapsed() - started;
+        assert!(elapsed < Duration::from_secs(4), "80 requests took {elapsed:?}");
     });
 }
 
 #[test]
-fn an_owner_that_falls_silent_holds_back_long_writes_for_a_moment_only() {
-    with_cluster(3, 31, |rig| async move {
-        let bucket = rig.bucket(Level::Strong).await;
-        put(&rig.node(1), &bucket, "before", 4 << 20).await.unwrap();
-        rig.split(&[1, 2], &[3]);
+fn unresponsive_replica_delays_large_writes_only_briefly() {
+    with_cluster(3, 31, |harness| async move {
+        let bucket = harness.bucket(Level::Strong).await;
+        put(&harness.node(1), &bucket, "before", 4 << 20).await.unwrap();
+        harness.partition(&[1, 2], &[3]);
 
         for number in 0..3 {
-            let began = rig.world().time().elapsed();
-            put(&rig.node(1), &bucket, &format!("large-{number}"), 4 << 20).await.unwrap();
-            let took = rig.world().time().elapsed() - began;
-            assert!(took < Duration::from_secs(2), "put {number} took {took:?}");
+            let started = harness.world().time().elapsed();
+            put(&harness.node(1), &bucket, &format!("large-{number}"), 4 << 20).await.unwrap();
+            let elapsed = harness.world().time().elapsed() - started;
+            assert!(elapsed < Duration::from_secs(2), "put {number} took {elapsed:?}");
         }
     });
 }
 
 #[test]
-fn clients_that_stop_reading_keep_no_other_waiting() {
+fn stalled_readers_do_not_block_other_readers() {
     let options = ClusterOptions { nodes: 4, gateways: 1, ..ClusterOptions::default() };
-    with_options(options, 25, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+    with_options(options, 25, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         let (key, size) = (Key::new(b"large".to_vec()).unwrap(), 5 << 20);
-        put(&rig.node(1), &bucket, "large", size).await.unwrap();
+        put(&harness.node(1), &bucket, "large", size).await.unwrap();
         // The gateway stores no data, so it reads everything from the nearest replica.
-        let gateway = rig.node(4);
+        let gateway = harness.node(4);
         let mut stalled = Vec::new();
         for _ in 0..40 {
             let reader = gateway.catalog.get_object(&bucket, &key, None).await.unwrap();
@@ -769,113 +787,119 @@ fn clients_that_stop_reading_keep_no_other_waiting() {
             body.next().await.unwrap().unwrap();
             stalled.push(body);
         }
-        rig.pause(1).await;
-        let began = rig.world().time().elapsed();
+        harness.sleep(1).await;
+        let started = harness.world().time().elapsed();
 
-        gets_all(&gateway, &bucket, &key, size).await;
+        assert_object_size(&gateway, &bucket, &key, size).await;
 
-        let took = rig.world().time().elapsed() - began;
-        assert!(took < STALL_MAX, "the read took {took:?} with {} stalled readers", stalled.len());
+        let elapsed = harness.world().time().elapsed() - started;
+        assert!(
+            elapsed < STALL_MAX,
+            "the read took {elapsed:?} with {} stalled readers",
+            stalled.len()
+        );
     });
 }
 
 #[test]
-fn writes_beyond_what_a_disk_takes_are_refused_at_once() {
-    with_cluster(1, 8, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        rig.slow_down(1, Duration::from_secs(3));
-        let node = rig.node(1);
-        let began = rig.world().time().elapsed();
+fn writes_that_overload_a_disk_are_rejected_immediately() {
+    with_cluster(1, 8, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        harness.slow_down(1, Duration::from_secs(3));
+        let node = harness.node(1);
+        let started = harness.world().time().elapsed();
         let deletes = (0..7_000).map(|number| {
             let key = Key::new(format!("k-{number}").into_bytes()).unwrap();
-            let (node, bucket, rig) = (Arc::clone(&node), Arc::clone(&bucket), Arc::clone(&rig));
+            let (node, bucket, harness) =
+                (Arc::clone(&node), Arc::clone(&bucket), Arc::clone(&harness));
             async move {
                 let deleted =
                     node.catalog.delete_object(&bucket, &key, DeletionRequest::default()).await;
-                (deleted, rig.world().time().elapsed() - began)
+                (deleted, harness.world().time().elapsed() - started)
             }
         });
 
-        let answers = futures_util::future::join_all(deletes).await;
+        let responses = futures_util::future::join_all(deletes).await;
 
-        let refused: Vec<Duration> = answers
+        let rejected: Vec<Duration> = responses
             .iter()
             .filter(|(deleted, _)| matches!(deleted, Err(CatalogError::SlowDown { .. })))
             .map(|(_, at)| *at)
             .collect();
-        assert!(refused.len() > 500, "only {} requests were rejected", refused.len());
+        assert!(rejected.len() > 500, "only {} requests were rejected", rejected.len());
         assert!(
-            refused.iter().all(|at| *at < Duration::from_millis(100)),
+            rejected.iter().all(|at| *at < Duration::from_millis(100)),
             "a request was rejected too late"
         );
-        assert!(answers.iter().filter(|(deleted, _)| deleted.is_ok()).count() > 5_000);
+        assert!(responses.iter().filter(|(deleted, _)| deleted.is_ok()).count() > 5_000);
     });
 }
 
 #[test]
-fn too_few_owners_cannot_say_that_there_is_nothing() {
-    with_cluster(3, 19, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        rig.crash(1);
-        put(&rig.node(2), &bucket, "written", 100).await.unwrap();
-        rig.start(1).await;
-        rig.crash(2);
-        rig.crash(3);
-        rig.pause(6).await;
+fn minority_of_replicas_cannot_report_a_key_as_absent() {
+    with_cluster(3, 19, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        harness.crash(1);
+        put(&harness.node(2), &bucket, "written", 100).await.unwrap();
+        harness.start(1).await;
+        harness.crash(2);
+        harness.crash(3);
+        harness.sleep(6).await;
 
         for key in ["written", "never written"] {
             let key = Key::new(key.as_bytes().to_vec()).unwrap();
-            let read = rig.node(1).catalog.head_object(&bucket, &key, None).await.map(drop);
+            let read = harness.node(1).catalog.head_object(&bucket, &key, None).await.map(drop);
             assert!(matches!(read, Err(CatalogError::Unavailable { .. })), "{key:?}: {read:?}");
         }
     });
 }
 
 #[test]
-fn nobody_stands_in_for_the_owners_of_a_strict_bucket() {
-    with_cluster(5, 20, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        rig.crash(4);
-        rig.crash(5);
-        rig.pause(6).await;
-        let (mut taken, mut refused) = (0, 0);
+fn strict_bucket_uses_no_fallback_nodes() {
+    with_cluster(5, 20, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        harness.crash(4);
+        harness.crash(5);
+        harness.sleep(6).await;
+        let (mut accepted, mut rejected) = (0, 0);
 
         for number in 0..30 {
-            match put(&rig.node(1), &bucket, &format!("k-{number}"), 100).await {
-                Ok(_) => taken += 1,
-                Err(CatalogError::Unavailable { .. }) => refused += 1,
+            match put(&harness.node(1), &bucket, &format!("k-{number}"), 100).await {
+                Ok(_) => accepted += 1,
+                Err(CatalogError::Unavailable { .. }) => rejected += 1,
                 Err(other) => panic!("{other}"),
             }
         }
 
         // Three of the ten possible replica sets contain both nodes that are down.
-        assert!(taken > 0 && refused > 0, "{taken} accepted, {refused} rejected");
+        assert!(accepted > 0 && rejected > 0, "{accepted} accepted, {rejected} rejected");
     });
 }
 
 #[test]
-fn a_write_through_a_slow_clock_stands_above_those_that_were_acknowledged_before() {
-    with_cluster(3, 21, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        rig.world().wall(World::node_id(1)).unwrap().jump(-3_000);
-        rig.pause(8).await;
+fn write_through_a_slow_clock_supersedes_earlier_writes() {
+    with_cluster(3, 21, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        harness.world().wall(World::node_id(1)).unwrap().jump(-3_000);
+        harness.sleep(8).await;
         for number in 0..20 {
             let name = format!("k-{number}");
-            rig.split(&[1], &[2, 3]);
-            rig.pause(1).await;
-            put(&rig.node(2), &bucket, &name, 100).await.unwrap();
-            rig.heal(&[1], &[2, 3]);
+            harness.partition(&[1], &[2, 3]);
+            harness.sleep(1).await;
+            put(&harness.node(2), &bucket, &name, 100).await.unwrap();
+            harness.heal(&[1], &[2, 3]);
 
-            put(&rig.node(1), &bucket, &name, 200).await.unwrap();
+            put(&harness.node(1), &bucket, &name, 200).await.unwrap();
 
             let key = Key::new(name.into_bytes()).unwrap();
             for via in 1..=3 {
-                let head = rig.node(via).catalog.head_object(&bucket, &key, None).await.unwrap();
+                let head =
+                    harness.node(via).catalog.head_object(&bucket, &key, None).await.unwrap();
                 assert_eq!(head.0.size, 200, "{key:?} via {via}");
             }
         }
         let again = "a write is versioned again above a newer write";
-        let passed = rig.cluster.coverage().passed();
+        let passed = harness.cluster.coverage().passed();
         assert!(
             passed.get(again).is_some_and(|times| *times > 0),
             "no write conflicted with a newer version"
@@ -884,20 +908,21 @@ fn a_write_through_a_slow_clock_stands_above_those_that_were_acknowledged_before
 }
 
 #[test]
-fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
-    with_cluster(3, 22, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+fn late_completion_does_not_overwrite_a_newer_write() {
+    with_cluster(3, 22, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
         let mut overwritten = 0;
         for millis in 20..80 {
-            let node = rig.node(1);
-            let upload = cut_off(&node, &bucket, Duration::from_millis(millis)).await;
+            let node = harness.node(1);
+            let upload =
+                complete_and_disconnect(&node, &bucket, Duration::from_millis(millis)).await;
             let closed = node.catalog.uploads().get(&bucket, &key, upload).await.is_err();
             if closed && node.catalog.head_object(&bucket, &key, None).await.is_ok() {
                 overwritten += 1;
                 put(&node, &bucket, UPLOADED, 50).await.unwrap();
-                rig.pause(120).await;
-                gets_all(&node, &bucket, &key, 50).await;
+                harness.sleep(120).await;
+                assert_object_size(&node, &bucket, &key, 50).await;
             }
             if overwritten == 8 {
                 break;
@@ -911,91 +936,94 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
 
 /// Crashes node 1 after a completion has created its object but before it marks the upload, and
 /// then restarts the node.
-async fn left_unmarked(rig: &Rig, bucket: &Arc<BucketRecord>) -> (UploadId, Vec<CompletedPart>) {
-    left_at(rig, bucket, "object created, upload not marked").await
+async fn crash_before_marking_upload(
+    harness: &TestCluster,
+    bucket: &Arc<BucketRecord>,
+) -> (UploadId, Vec<CompletedPart>) {
+    crash_completion_at(harness, bucket, "object created, upload not marked").await
 }
 
 /// Crashes node 1 at `point` during a multipart completion, and then restarts the node.
-async fn left_at(
-    rig: &Rig,
+async fn crash_completion_at(
+    harness: &TestCluster,
     bucket: &Arc<BucketRecord>,
     point: &'static str,
 ) -> (UploadId, Vec<CompletedPart>) {
     let key = Key::new(UPLOADED).unwrap();
-    let (node, catalog) = (World::node_id(1), rig.node(1).catalog.clone());
+    let (node, catalog) = (World::node_id(1), harness.node(1).catalog.clone());
     let started = catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
     let upload = started.unwrap().0;
     let mut body = ReadyBody::new(vec![7; 30_000]);
     let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
     let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-    rig.cluster.coverage().arm(Armed { node, point });
+    harness.cluster.coverage().arm(ArmedCrash { node, point });
     let (bucket, parts) = (Arc::clone(bucket), named.clone());
     let work = async move {
         drop(catalog.uploads().complete(&bucket, &key, upload, parts.into()).await);
     };
-    rig.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
-    while rig.cluster.node(node).is_some() {
-        rig.world().time().sleep(Duration::from_millis(10)).await;
+    harness.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
+    while harness.cluster.node(node).is_some() {
+        harness.world().time().sleep(Duration::from_millis(10)).await;
     }
-    rig.start(1).await;
+    harness.start(1).await;
     (upload, named)
 }
 
 #[test]
-fn a_repeated_completion_does_not_undo_what_was_written_since_though_its_owners_differ() {
-    with_cluster(3, 23, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
+fn repeated_completion_does_not_overwrite_newer_writes_on_diverged_replicas() {
+    with_cluster(3, 23, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
         let key = Key::new(UPLOADED).unwrap();
-        let (upload, named) = left_unmarked(&rig, &bucket).await;
-        put(&rig.node(2), &bucket, UPLOADED, 50).await.unwrap();
-        rig.split(&[3], &[1, 2]);
-        put(&rig.node(3), &bucket, UPLOADED, 60).await.unwrap_err();
-        rig.heal(&[3], &[1, 2]);
+        let (upload, named) = crash_before_marking_upload(&harness, &bucket).await;
+        put(&harness.node(2), &bucket, UPLOADED, 50).await.unwrap();
+        harness.partition(&[3], &[1, 2]);
+        put(&harness.node(3), &bucket, UPLOADED, 60).await.unwrap_err();
+        harness.heal(&[3], &[1, 2]);
 
-        let catalog = &rig.node(3).catalog;
+        let catalog = &harness.node(3).catalog;
         while catalog.uploads().complete(&bucket, &key, upload, named.clone().into()).await.is_err()
         {
-            rig.world().time().sleep(Duration::from_millis(10)).await;
+            harness.world().time().sleep(Duration::from_millis(10)).await;
         }
 
-        gets_all(&rig.node(2), &bucket, &key, 60).await;
+        assert_object_size(&harness.node(2), &bucket, &key, 60).await;
     });
 }
 
 #[test]
 fn a_repeated_completion_replaces_no_later_version() {
     for versioning in [Versioning::Suspended, Versioning::Enabled] {
-        with_cluster(3, 25, |rig| async move {
-            let bucket = rig.bucket(Level::Strong).await;
+        with_cluster(3, 25, |harness| async move {
+            let bucket = harness.bucket(Level::Strong).await;
             let key = Key::new(UPLOADED).unwrap();
-            let (upload, named) = left_unmarked(&rig, &bucket).await;
-            let catalog = rig.node(2).catalog.clone();
+            let (upload, named) = crash_before_marking_upload(&harness, &bucket).await;
+            let catalog = harness.node(2).catalog.clone();
             let bucket = loop {
                 match catalog.directory().set_versioning(&bucket, versioning).await {
                     Ok(bucket) => break bucket,
-                    Err(_) => rig.pause(1).await,
+                    Err(_) => harness.sleep(1).await,
                 }
             };
-            put(&rig.node(2), &bucket, UPLOADED, 50).await.unwrap();
+            put(&harness.node(2), &bucket, UPLOADED, 50).await.unwrap();
 
             drop(catalog.uploads().complete(&bucket, &key, upload, named.into()).await);
 
-            gets_all(&rig.node(3), &bucket, &key, 50).await;
+            assert_object_size(&harness.node(3), &bucket, &key, 50).await;
         });
     }
 }
 
 #[test]
-fn a_completion_that_was_broken_off_is_made_though_what_stood_before_has_other_tags_since() {
+fn interrupted_completion_succeeds_after_the_old_object_is_retagged() {
     for level in [Level::Strict, Level::Eventual, Level::Strong] {
-        with_cluster(3, 27, |rig| async move {
-            let bucket = rig.bucket(level).await;
+        with_cluster(3, 27, |harness| async move {
+            let bucket = harness.bucket(level).await;
             let key = Key::new(UPLOADED).unwrap();
-            put(&rig.node(1), &bucket, UPLOADED, 50).await.unwrap();
-            rig.pause(2).await;
+            put(&harness.node(1), &bucket, UPLOADED, 50).await.unwrap();
+            harness.sleep(2).await;
             let point = "completion recorded, object not created";
-            let (upload, named) = left_at(&rig, &bucket, point).await;
-            let catalog = rig.node(2).catalog.clone();
+            let (upload, named) = crash_completion_at(&harness, &bucket, point).await;
+            let catalog = harness.node(2).catalog.clone();
             let tags = Tags::new([("a".into(), "b".into())], 10).unwrap();
             let tag = Arc::new(move |old: &ObjectSettings| {
                 Ok(ObjectSettings { tags: tags.clone(), ..old.clone() })
@@ -1005,25 +1033,25 @@ fn a_completion_that_was_broken_off_is_made_though_what_stood_before_has_other_t
                 let same = Arc::new(|old: &ObjectSettings| Ok(old.clone()));
                 catalog.replace_headers(&bucket, &key, Vec::new(), same).await.unwrap();
             }
-            rig.pause(5).await;
+            harness.sleep(5).await;
 
-            let catalog = rig.node(1).catalog.clone();
+            let catalog = harness.node(1).catalog.clone();
             catalog.uploads().complete(&bucket, &key, upload, named.into()).await.unwrap();
 
-            gets_all(&rig.node(1), &bucket, &key, 30_000).await;
+            assert_object_size(&harness.node(1), &bucket, &key, 30_000).await;
         });
     }
 }
 
 #[test]
-fn a_completion_of_which_nobody_can_tell_whether_it_was_made_is_answered_as_unknown() {
+fn undecidable_completion_returns_an_unknown_outcome() {
     for aborts_first in [false, true] {
-        with_cluster(3, 28, |rig| async move {
-            let bucket = rig.bucket(Level::Strong).await;
+        with_cluster(3, 28, |harness| async move {
+            let bucket = harness.bucket(Level::Strong).await;
             let key = Key::new(UPLOADED).unwrap();
-            let (upload, named) = left_unmarked(&rig, &bucket).await;
-            let catalog = rig.node(2).catalog.clone();
-            put(&rig.node(2), &bucket, UPLOADED, 50).await.unwrap();
+            let (upload, named) = crash_before_marking_upload(&harness, &bucket).await;
+            let catalog = harness.node(2).catalog.clone();
+            put(&harness.node(2), &bucket, UPLOADED, 50).await.unwrap();
             if aborts_first {
                 let aborted = catalog.uploads().abort(&bucket, &key, upload).await;
                 assert!(matches!(aborted, Err(CatalogError::NoSuchUpload)), "{aborted:?}");
@@ -1038,21 +1066,21 @@ fn a_completion_of_which_nobody_can_tell_whether_it_was_made_is_answered_as_unkn
                 assert_eq!(outcome, Outcome::Unknown);
                 assert!(reason.contains("none can tell"), "{reason}");
             }
-            gets_all(&rig.node(3), &bucket, &key, 50).await;
+            assert_object_size(&harness.node(3), &bucket, &key, 50).await;
         });
     }
 }
 
 #[test]
-fn a_completion_replaces_what_a_clock_that_was_ahead_has_stamped() {
-    with_cluster(3, 26, |rig| async move {
-        let bucket = rig.bucket(Level::Eventual).await;
+fn completion_replaces_an_object_with_a_future_timestamp() {
+    with_cluster(3, 26, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
         let key = Key::new(UPLOADED).unwrap();
-        rig.world().wall(World::node_id(1)).unwrap().jump(600_000);
-        put(&rig.node(1), &bucket, UPLOADED, 50).await.unwrap();
-        rig.world().wall(World::node_id(1)).unwrap().set_right();
-        rig.pause(30).await;
-        let catalog = rig.node(2).catalog.clone();
+        harness.world().wall(World::node_id(1)).unwrap().jump(600_000);
+        put(&harness.node(1), &bucket, UPLOADED, 50).await.unwrap();
+        harness.world().wall(World::node_id(1)).unwrap().set_right();
+        harness.sleep(30).await;
+        let catalog = harness.node(2).catalog.clone();
         let upload = catalog.uploads().create(&bucket, key.clone(), NewObject::default()).await;
         let upload = upload.unwrap().0;
         let mut body = ReadyBody::new(vec![7; 30_000]);
@@ -1061,34 +1089,35 @@ fn a_completion_replaces_what_a_clock_that_was_ahead_has_stamped() {
         let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         catalog.uploads().complete(&bucket, &key, upload, named.into()).await.unwrap();
 
-        gets_all(&rig.node(2), &bucket, &key, 30_000).await;
+        assert_object_size(&harness.node(2), &bucket, &key, 30_000).await;
     });
 }
 
 #[test]
-fn a_repeated_completion_does_not_bring_back_what_was_deleted_and_purged() {
+fn repeated_completion_does_not_resurrect_a_purged_object() {
     let repair =
         RepairSettings { interval: Duration::from_secs(5), purge_lag: Duration::from_secs(15) };
     for level in [Level::Strict, Level::Eventual, Level::Strong] {
         let options = ClusterOptions { repair, ..ClusterOptions::default() };
-        with_options(options, 24, |rig| async move {
-            let bucket = rig.bucket(level).await;
+        with_options(options, 24, |harness| async move {
+            let bucket = harness.bucket(level).await;
             let key = Key::new(UPLOADED).unwrap();
-            let (upload, named) = left_unmarked(&rig, &bucket).await;
-            rig.node(2)
+            let (upload, named) = crash_before_marking_upload(&harness, &bucket).await;
+            harness
+                .node(2)
                 .catalog
                 .delete_object(&bucket, &key, DeletionRequest::default())
                 .await
                 .unwrap();
             let holds = |node| {
-                let rows = rig.cluster.rows(node);
+                let rows = harness.cluster.rows(node);
                 rows.keys().any(|(family, _)| *family == Family::Objects)
             };
-            while rig.world().nodes().into_iter().any(holds) {
-                rig.pause(1).await;
+            while harness.world().nodes().into_iter().any(holds) {
+                harness.sleep(1).await;
             }
 
-            let catalog = &rig.node(2).catalog;
+            let catalog = &harness.node(2).catalog;
             let again = catalog.uploads().complete(&bucket, &key, upload, named.into()).await;
 
             let unknown =
@@ -1101,22 +1130,22 @@ fn a_repeated_completion_does_not_bring_back_what_was_deleted_and_purged() {
 }
 
 /// A body of zeros that pauses once, when `pause_at` bytes remain.
-struct Slow {
+struct SlowBody {
     left: u64,
     pause_at: u64,
     world: Arc<World>,
-    pause: Duration,
+    sleep: Duration,
 }
 
 #[async_trait]
-impl BodySource for Slow {
+impl BodySource for SlowBody {
     fn length(&self) -> Option<u64> {
         None
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         if self.left == self.pause_at {
-            self.world.time().sleep(self.pause).await;
+            self.world.time().sleep(self.sleep).await;
         }
         let piece = self.left.min(256 << 10);
         self.left -= piece;
@@ -1129,15 +1158,15 @@ impl BodySource for Slow {
 }
 
 #[test]
-fn the_bytes_of_a_body_that_comes_slowly_are_no_orphans() {
-    with_cluster(3, 23, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        let node = rig.node(1);
+fn extents_of_a_slow_upload_are_not_collected_as_orphans() {
+    with_cluster(3, 23, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        let node = harness.node(1);
         let key = Key::new(b"slow".to_vec()).unwrap();
         // The first extent is already sealed when the pause starts.
         let (left, pause_at) = (EXTENT_BYTES_MAX + (1 << 20), 1 << 19);
-        let (world, pause) = (Arc::clone(rig.world()), Duration::from_secs(200));
-        let mut body = Slow { left, pause_at, world, pause };
+        let (world, sleep) = (Arc::clone(harness.world()), Duration::from_secs(200));
+        let mut body = SlowBody { left, pause_at, world, sleep };
 
         node.catalog
             .put_object(
@@ -1150,16 +1179,16 @@ fn the_bytes_of_a_body_that_comes_slowly_are_no_orphans() {
             .await
             .unwrap();
 
-        rig.pause(200).await;
-        gets_all(&node, &bucket, &key, usize::try_from(left).unwrap()).await;
+        harness.sleep(200).await;
+        assert_object_size(&node, &bucket, &key, usize::try_from(left).unwrap()).await;
     });
 }
 
 /// A body whose client disconnects after the given number of bytes.
-struct HangsUp(u64);
+struct DisconnectingBody(u64);
 
 #[async_trait]
-impl BodySource for HangsUp {
+impl BodySource for DisconnectingBody {
     fn length(&self) -> Option<u64> {
         None
     }
@@ -1179,25 +1208,25 @@ impl BodySource for HangsUp {
 }
 
 #[test]
-fn what_a_client_sent_before_it_hung_up_is_freed_though_an_owner_is_away() {
-    with_cluster(3, 41, |rig| async move {
-        let bucket = rig.bucket(Level::Strict).await;
-        rig.crash(3);
-        rig.pause(10).await;
-        let node = rig.node(1);
+fn aborted_upload_is_freed_while_a_replica_is_down() {
+    with_cluster(3, 41, |harness| async move {
+        let bucket = harness.bucket(Level::Strict).await;
+        harness.crash(3);
+        harness.sleep(10).await;
+        let node = harness.node(1);
         let key = Key::new("k").unwrap();
 
         // The first extent is sealed before the client disconnects.
-        let mut body = HangsUp(EXTENT_BYTES_MAX + (1 << 20));
+        let mut body = DisconnectingBody(EXTENT_BYTES_MAX + (1 << 20));
         let put = node
             .catalog
             .put_object(&bucket, key, NewObject::default(), WriteCondition::Always, &mut body)
             .await;
 
         assert!(matches!(put, Err(CatalogError::Body(_))), "{put:?}");
-        rig.pause(20).await;
+        harness.sleep(20).await;
         for number in [1, 2] {
-            let rows = rig.cluster.rows(World::node_id(number));
+            let rows = harness.cluster.rows(World::node_id(number));
             let held = rows.keys().filter(|(family, _)| *family == Family::Extents).count();
             assert_eq!(held, 0, "on node {number}");
         }
@@ -1205,19 +1234,19 @@ fn what_a_client_sent_before_it_hung_up_is_freed_though_an_owner_is_away() {
 }
 
 #[test]
-fn who_reads_what_is_overwritten_has_the_whole_read_grace() {
-    let usual = ClusterOptions::default();
+fn reader_of_an_overwritten_object_gets_the_full_grace_period() {
+    let defaults = ClusterOptions::default();
     let hours = |hours: u64| Duration::from_secs(hours * 3_600);
-    let collection = GcSettings { read_grace: hours(6), ..usual.collection };
-    with_options(ClusterOptions { collection, ..usual }, 42, |rig| async move {
-        let bucket = rig.bucket(Level::Strong).await;
-        put(&rig.node(1), &bucket, "k", 30_000).await.unwrap();
+    let collection = GcSettings { read_grace: hours(6), ..defaults.collection };
+    with_options(ClusterOptions { collection, ..defaults }, 42, |harness| async move {
+        let bucket = harness.bucket(Level::Strong).await;
+        put(&harness.node(1), &bucket, "k", 30_000).await.unwrap();
         let key = Key::new("k").unwrap();
-        let reader = rig.node(2).catalog.get_object(&bucket, &key, None).await.unwrap();
-        put(&rig.node(1), &bucket, "k", 10).await.unwrap();
+        let reader = harness.node(2).catalog.get_object(&bucket, &key, None).await.unwrap();
+        put(&harness.node(1), &bucket, "k", 10).await.unwrap();
 
         // After this wait, the replicas' fences are past the first write.
-        rig.pause(hours(4).as_secs()).await;
+        harness.sleep(hours(4).as_secs()).await;
 
         let pieces: Vec<_> = reader.read(0..reader.head.size).collect().await;
         let size: usize = pieces.into_iter().map(|piece| piece.unwrap().len()).sum();
@@ -1226,30 +1255,30 @@ fn who_reads_what_is_overwritten_has_the_whole_read_grace() {
 }
 
 #[test]
-fn versioning_is_acknowledged_only_when_no_owners_are_left_to_write_without_it() {
-    with_cluster(5, 31, |rig| async move {
-        let bucket = rig.bucket(Level::Strong).await;
-        let directory = rig.node(1).directory.clone();
-        rig.split(&[4, 5], &[1, 2, 3]);
+fn versioning_is_acknowledged_only_when_no_quorum_can_write_without_it() {
+    with_cluster(5, 31, |harness| async move {
+        let bucket = harness.bucket(Level::Strong).await;
+        let registry = harness.node(1).directory.clone();
+        harness.partition(&[4, 5], &[1, 2, 3]);
 
         for _ in 0..3 {
-            let refused = directory.set_versioning(&bucket, Versioning::Enabled).await;
-            assert!(matches!(refused, Err(RegistryError::Unavailable { .. })), "{refused:?}");
+            let rejected = registry.set_versioning(&bucket, Versioning::Enabled).await;
+            assert!(matches!(rejected, Err(RegistryError::Unavailable { .. })), "{rejected:?}");
         }
 
-        rig.heal(&[4, 5], &[1, 2, 3]);
-        rig.pause(5).await;
-        let bucket = directory.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
+        harness.heal(&[4, 5], &[1, 2, 3]);
+        harness.sleep(5).await;
+        let bucket = registry.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
         assert!(bucket.is_versioned());
     });
 }
 
 #[test]
-fn what_is_called_null_is_deleted_for_good_though_the_bucket_keeps_versions_since() {
-    with_cluster(3, 32, |rig| async move {
-        let before = rig.bucket(Level::Strong).await;
-        put(&rig.node(1), &before, "k", 100).await.unwrap();
-        let (catalog, key) = (rig.node(2).catalog.clone(), Key::new("k").unwrap());
+fn null_version_is_deleted_permanently_after_versioning_is_enabled() {
+    with_cluster(3, 32, |harness| async move {
+        let before = harness.bucket(Level::Strong).await;
+        put(&harness.node(1), &before, "k", 100).await.unwrap();
+        let (catalog, key) = (harness.node(2).catalog.clone(), Key::new("k").unwrap());
         let bucket =
             catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
@@ -1265,69 +1294,68 @@ fn what_is_called_null_is_deleted_for_good_though_the_bucket_keeps_versions_sinc
 }
 
 #[test]
-fn a_scan_shows_each_folder_once_and_fills_its_pages() {
-    with_cluster(3, 33, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        let node = rig.node(1);
+fn scan_returns_each_prefix_once_and_fills_its_pages() {
+    with_cluster(3, 33, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        let node = harness.node(1);
         let name = |number: usize| format!("{:03}/{}", number % 200, number / 200);
         let keys: Vec<Key> = (0..2_000).map(|number| Key::new(name(number)).unwrap()).collect();
         for some in keys.chunks(100) {
             let how = || (Level::Quorum, KvBase::Anything);
-            let puts =
+            let put_objects =
                 some.iter().map(|key| node.catalog.kv().put(&bucket, key, how(), "v".into()));
-            for put in futures_util::future::join_all(puts).await {
+            for put in futures_util::future::join_all(put_objects).await {
                 put.unwrap();
             }
         }
-        rig.pause(2).await;
+        harness.sleep(2).await;
 
-        let (mut shown, mut sizes, mut from) = (Vec::new(), Vec::new(), Some(Bytes::new()));
+        let (mut listed, mut sizes, mut from) = (Vec::new(), Vec::new(), Some(Bytes::new()));
         while let Some(start) = from {
             let delimiter = Some("/".into());
             let scan = KvScan { delimiter, from: start, max: 180, ..KvScan::default() };
             let page = node.catalog.kv().scan(&bucket, Level::Quorum, &scan).await.unwrap();
             sizes.push(page.entries.len());
-            shown.extend(page.entries);
+            listed.extend(page.entries);
             from = page.next;
         }
 
-        let folder = |number: usize| KvEntry::Prefix(format!("{number:03}/").into());
-        assert_eq!(shown, (0..200).map(folder).collect::<Vec<_>>());
+        let prefix = |number: usize| KvEntry::Prefix(format!("{number:03}/").into());
+        assert_eq!(listed, (0..200).map(prefix).collect::<Vec<_>>());
         assert_eq!(sizes, [180, 20]);
     });
 }
 
 #[test]
-fn a_slow_clock_does_not_date_the_end_of_a_sloppy_level() {
-    with_cluster(3, 6, |rig| async move {
-        let bucket = rig.bucket(Level::Quorum).await;
-        rig.world().wall(World::node_id(1)).unwrap().jump(-60_000);
-        rig.pause(8).await;
-        let directory = rig.node(2).directory.clone();
-        directory.set_level(&bucket, Level::Strict).await.unwrap();
+fn slow_clock_blocks_the_change_from_sloppy_to_strong() {
+    with_cluster(3, 6, |harness| async move {
+        let bucket = harness.bucket(Level::Quorum).await;
+        harness.world().wall(World::node_id(1)).unwrap().jump(-60_000);
+        harness.sleep(8).await;
+        let registry = harness.node(2).directory.clone();
+        registry.set_level(&bucket, Level::Strict).await.unwrap();
 
-        let refused = directory.set_level(&bucket, Level::Strong).await.unwrap_err();
+        let rejected = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
 
-        assert!(refused.to_string().contains("CLOCK_SKEW"), "{refused}");
+        assert!(rejected.to_string().contains("CLOCK_SKEW"), "{rejected}");
     });
 }
 
 #[test]
-fn all_nodes_may_found_a_cluster_at_once_and_get_the_same() {
+fn concurrent_init_on_all_nodes_creates_one_cluster() {
     simulate(async {
         let world = World::new(Seed(2), WorldOptions::default());
         let cluster = Cluster::new(&world, ClusterOptions::default(), Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         let nodes = cluster.all_up(Duration::from_secs(10)).await.unwrap();
         let partitions = PartitionCount::new(16).unwrap();
-        let patience = Duration::from_secs(30);
+        let timeout = Duration::from_secs(30);
 
-        let founding =
-            nodes.iter().map(|node| node.membership.init(nodes.len(), partitions, patience));
-        let founded = join_all(founding).await;
+        let inits = nodes.iter().map(|node| node.membership.init(nodes.len(), partitions, timeout));
+        let layouts = join_all(inits).await;
 
         let clusters: BTreeSet<_> =
-            founded.into_iter().map(|layout| layout.unwrap().cluster()).collect();
+            layouts.into_iter().map(|layout| layout.unwrap().cluster()).collect();
         assert!(nodes.len() > 1 && clusters.len() == 1, "{clusters:?}");
         world.shut_down();
         cluster.clear();
@@ -1336,21 +1364,21 @@ fn all_nodes_may_found_a_cluster_at_once_and_get_the_same() {
 }
 
 #[test]
-fn a_root_credential_is_made_once_and_what_it_owns_outlives_its_secret_and_its_name() {
-    with_cluster(3, 2, |rig| async move {
-        let nodes = [1, 2, 3].map(|number| rig.node(number));
-        let making = nodes.iter().map(|node| node.directory.keep_root("ada", "12345678"));
-        for made in join_all(making).await {
-            made.unwrap();
+fn root_credential_is_created_once_and_keeps_its_owner_id_when_rotated() {
+    with_cluster(3, 2, |harness| async move {
+        let nodes = [1, 2, 3].map(|number| harness.node(number));
+        let creations = nodes.iter().map(|node| node.directory.keep_root("ada", "12345678"));
+        for created in join_all(creations).await {
+            created.unwrap();
         }
-        let directory = &nodes[0].directory;
-        let owner = directory.credential("ada").unwrap().owner.clone();
+        let registry = &nodes[0].directory;
+        let owner = registry.credential("ada").unwrap().owner.clone();
 
-        assert_eq!(directory.keep_root("ada", "12345678").await.unwrap(), RootChange::None);
-        assert_eq!(directory.keep_root("ada", "87654321").await.unwrap(), RootChange::Secret);
-        assert_eq!(directory.credential("ada").unwrap().owner, owner);
-        assert_eq!(directory.keep_root("bob", "12345678").await.unwrap(), RootChange::Created);
-        assert_eq!(directory.end_former_roots("bob").await.unwrap(), ["ada"]);
+        assert_eq!(registry.keep_root("ada", "12345678").await.unwrap(), RootChange::None);
+        assert_eq!(registry.keep_root("ada", "87654321").await.unwrap(), RootChange::Secret);
+        assert_eq!(registry.credential("ada").unwrap().owner, owner);
+        assert_eq!(registry.keep_root("bob", "12345678").await.unwrap(), RootChange::Created);
+        assert_eq!(registry.end_former_roots("bob").await.unwrap(), ["ada"]);
 
         for node in &nodes {
             assert!(node.directory.credential("ada").is_none());

@@ -4,10 +4,10 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod changes;
-mod directory;
-mod lab;
+mod corruption;
+mod harness;
 mod races;
 mod registers;
-mod rot;
+mod registry;
 mod rules;
 mod uploads;

@@ -64,5 +64,5 @@ pub(super) use writer::BulkTcpWriter;
 mod tests;
 
 #[cfg(test)]
-#[path = "../../../tests/fuzz/pipe.rs"]
+#[path = "../../../tests/fuzz/tcp.rs"]
 mod fuzz;

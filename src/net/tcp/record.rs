@@ -145,7 +145,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::net::tcp::fuzz::{opened, records, sealed};
+    use crate::net::tcp::fuzz::{decrypt_all, encrypt_all, test_cipher};
 
     proptest! {
         #[test]
@@ -154,33 +154,39 @@ mod tests {
             position in any::<prop::sample::Index>(),
             bit in 0..8_u8,
         ) {
-            let mut bytes = sealed(1, &plaintexts);
-            prop_assert_eq!(&opened(records(1), &bytes), &plaintexts);
+            let mut bytes = encrypt_all(1, &plaintexts);
+            prop_assert_eq!(&decrypt_all(test_cipher(1), &bytes), &plaintexts);
 
             let position = position.index(bytes.len());
             bytes[position] ^= 1_u8 << bit;
 
-            let intact = (1..=plaintexts.len()).filter(|count| sealed(1, &plaintexts[..*count]).len() <= position);
-            prop_assert_eq!(opened(records(1), &bytes), &plaintexts[..intact.count()]);
+            let intact = (1..=plaintexts.len()).filter(|count| encrypt_all(1, &plaintexts[..*count]).len() <= position);
+            prop_assert_eq!(decrypt_all(test_cipher(1), &bytes), &plaintexts[..intact.count()]);
         }
     }
 
     #[test]
     fn record_is_bound_to_position_connection_and_stream() {
         let plaintext = b"the same text".to_vec();
-        let two = sealed(1, &[plaintext.clone(), plaintext.clone()]);
+        let two = encrypt_all(1, &[plaintext.clone(), plaintext.clone()]);
         let (first, second) = two.split_at(two.len() / 2);
 
         assert!(!two.windows(plaintext.len()).any(|window| window == plaintext));
-        assert_eq!(opened(records(1), &[first, first].concat()), [plaintext], "repeated");
-        assert!(opened(records(1), second).is_empty(), "a skipped record must be detected");
+        assert_eq!(decrypt_all(test_cipher(1), &[first, first].concat()), [plaintext], "repeated");
         assert!(
-            opened(records(2), &two).is_empty(),
+            decrypt_all(test_cipher(1), second).is_empty(),
+            "a skipped record must be detected"
+        );
+        assert!(
+            decrypt_all(test_cipher(2), &two).is_empty(),
             "a record from another connection must be rejected"
         );
-        let mut later = records(1);
+        let mut later = test_cipher(1);
         later.begin_stream(4);
-        assert!(opened(later, &two).is_empty(), "a record from another stream must be rejected");
+        assert!(
+            decrypt_all(later, &two).is_empty(),
+            "a record from another stream must be rejected"
+        );
     }
 
     #[test]
@@ -191,7 +197,7 @@ mod tests {
 
     #[test]
     fn key_is_retired_before_usage_limit() {
-        let after = |bytes| RecordCipher { bytes, ..records(1) };
+        let after = |bytes| RecordCipher { bytes, ..test_cipher(1) };
 
         assert!(
             !after(KEY_RETIREMENT_BYTES - 1).is_key_retired()

@@ -15,30 +15,30 @@ use quorate::replication::ReadDetail;
 use quorate::store::{Family, KeyRange, Visit};
 use quorate::types::{ExtentId, Key, NodeId};
 
-use super::body::End;
+use super::body::BodyEnd;
 use super::client::Client;
-use super::history::Seen;
+use super::history::ReadResult;
 use super::{BUCKET, State};
 use crate::cluster::Cluster;
 
 /// The delay between attempts of a check.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The number of read passes over all gateways after which read repair has compared every pair of
 /// replicas.
-const REPAIRING_PASSES: usize = 2;
+const READ_REPAIR_PASSES: usize = 2;
 
 /// The time in which peers detect that a machine is down and close their connections to it.
-const NOTICED: Duration = Duration::from_secs(8);
+const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(8);
 
 /// Creates one client per gateway, in node order.
 async fn clients(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
     gateways: &[NodeId],
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<Vec<Client>> {
-    let nodes = cluster.these_up(gateways, patience).await?;
+    let nodes = cluster.these_up(gateways, timeout).await?;
     let pairs = gateways.iter().zip(nodes);
     Ok(pairs.map(|(gateway, node)| client(state, *gateway, node)).collect())
 }
@@ -49,23 +49,23 @@ fn client(state: &Arc<State>, gateway: NodeId, node: Arc<Node>) -> Client {
     Client { state: Arc::clone(state), node, gateway, clock, entropy }
 }
 
-/// Waits up to `patience` until each of the gateways serves every kind of request.
-pub(super) async fn is_lively(
+/// Waits up to `timeout` until each of the gateways serves every kind of request.
+pub(super) async fn check_liveness(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
     gateways: &[NodeId],
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + patience;
-    for client in clients(cluster, state, gateways, patience).await? {
+    let until = time.elapsed() + timeout;
+    for client in clients(cluster, state, gateways, timeout).await? {
         let key = Key::new(format!("probe/{}", client.gateway.short()))?;
         while let Err(error) = probe(&client, &key).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{patience:?} after healing, requests via {gateway} still fail: {error}");
+                bail!("{timeout:?} after healing, requests via {gateway} still fail: {error}");
             }
-            time.sleep(PAUSE).await;
+            time.sleep(RETRY_DELAY).await;
         }
     }
     Ok(())
@@ -75,7 +75,7 @@ async fn probe(client: &Client, key: &Key) -> Result<(), CatalogError> {
     let bucket = client.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
     let longest = if client.state.is_coded { 1_200_000 } else { 20_000 };
     for length in [100, 2_000, longest] {
-        client.put_of(&bucket, key, length, End::Whole).await?;
+        client.put_with_length(&bucket, key, length, BodyEnd::Complete).await?;
         client.get(&bucket, key).await?;
     }
     client.delete(&bucket, key).await?;
@@ -92,19 +92,19 @@ fn everything() -> ListObjects {
 pub(super) async fn converge(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
-) -> anyhow::Result<BTreeMap<Key, Seen>> {
+) -> anyhow::Result<BTreeMap<Key, ReadResult>> {
     let gateways = cluster.members();
     let clients = clients(cluster, state, &gateways, Duration::from_secs(1)).await?;
-    for _ in 0..REPAIRING_PASSES {
+    for _ in 0..READ_REPAIR_PASSES {
         for client in &clients {
-            look(client, state).await?;
+            read_all(client, state).await?;
         }
         cluster.world().time().sleep(Duration::from_secs(2)).await;
     }
-    let mut agreed: Option<BTreeMap<Key, Seen>> = None;
+    let mut agreed: Option<BTreeMap<Key, ReadResult>> = None;
     for client in &clients {
         let bucket = bucket(client)?;
-        let seen = look(client, state).await?;
+        let seen = read_all(client, state).await?;
         client
             .list_all(&bucket, everything())
             .await
@@ -119,51 +119,51 @@ pub(super) async fn converge(
 
 /// Takes each machine down in turn and checks that the others can read all keys. This shows that
 /// acknowledged writes are stored on a quorum.
-pub(super) async fn spares_each(
+pub(super) async fn check_single_node_failures(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
-    expected: &BTreeMap<Key, Seen>,
+    expected: &BTreeMap<Key, ReadResult>,
 ) -> anyhow::Result<()> {
     let time = cluster.world().time();
     for down in cluster.members() {
         cluster.crash(down);
-        time.sleep(NOTICED).await;
+        time.sleep(FAILURE_DETECTION_TIME).await;
         for gateway in cluster.members().into_iter().filter(|node| *node != down) {
             let Some(node) = cluster.node(gateway) else {
                 bail!("node {} stopped unexpectedly", gateway.short());
             };
-            let looked = look(&client(state, gateway, node), state).await;
-            let seen = looked
+            let result = read_all(&client(state, gateway, node), state).await;
+            let seen = result
                 .with_context(|| format!("I1: a read failed while {} was down", down.short()))?;
             compare(state, expected, &seen);
         }
         cluster.start(down);
-        is_lively(cluster, state, &cluster.members(), super::LIVELY_AGAIN).await?;
+        check_liveness(cluster, state, &cluster.members(), super::LIVENESS_TIMEOUT).await?;
     }
     Ok(())
 }
 
 /// Checks that garbage collection completes after the read grace period: its queue is empty, and no
 /// machine stores an extent that its own rows do not list as live.
-pub(super) async fn is_tidy(cluster: &Arc<Cluster>, patience: Duration) -> anyhow::Result<()> {
+pub(super) async fn wait_for_gc(cluster: &Arc<Cluster>, timeout: Duration) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + patience;
-    for node in cluster.these_up(&cluster.remaining(), patience).await? {
-        while let Err(error) = tidiness(&node).await {
+    let until = time.elapsed() + timeout;
+    for node in cluster.these_up(&cluster.remaining(), timeout).await? {
+        while let Err(error) = check_gc(&node).await {
             if time.elapsed() >= until {
                 let name = node.coordinator.site().node.short();
                 bail!(
-                    "{patience:?} after healing, {name} has not finished garbage collection: \
+                    "{timeout:?} after healing, {name} has not finished garbage collection: \
                      {error:#}"
                 );
             }
-            time.sleep(PAUSE).await;
+            time.sleep(RETRY_DELAY).await;
         }
     }
     Ok(())
 }
 
-async fn tidiness(node: &Node) -> anyhow::Result<()> {
+async fn check_gc(node: &Node) -> anyhow::Result<()> {
     let rows = node.coordinator.replica().rows();
     let mut waiting = 0;
     let everything = KeyRange { start: Vec::new(), end: None };
@@ -180,12 +180,12 @@ async fn tidiness(node: &Node) -> anyhow::Result<()> {
         let Some(last) = held.last() else { return Ok(()) };
         after = Some((last.extent, last.fragment));
         for held in held {
-            should_hold(node, held.extent)?;
+            check_extent_is_live(node, held.extent)?;
         }
     }
 }
 
-fn should_hold(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
+fn check_extent_is_live(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
     let rows = node.coordinator.replica().rows();
     let key = [&extent.as_bytes()[..], &[0]].concat();
     let record = rows.get(Family::Extents, &key)?.context("a stored extent has no record")?;
@@ -204,11 +204,11 @@ fn bucket(client: &Client) -> anyhow::Result<Arc<BucketRecord>> {
     client.node.directory.bucket(BUCKET).context("the bucket does not exist")
 }
 
-fn failed(client: &Client, what: &str, error: &CatalogError) -> anyhow::Error {
-    anyhow!("{what} via {} failed after healing: {error}", client.gateway.short())
+fn failed(client: &Client, operation: &str, error: &CatalogError) -> anyhow::Error {
+    anyhow!("{operation} via {} failed after healing: {error}", client.gateway.short())
 }
 
-async fn look(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key, Seen>> {
+async fn read_all(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key, ReadResult>> {
     let bucket = bucket(client)?;
     let keys = state.history.lock().keys();
     let mut all = BTreeMap::new();
@@ -221,7 +221,11 @@ async fn look(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key, Se
 }
 
 /// Checks that two reads of the same keys returned the same results.
-pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTreeMap<Key, Seen>) {
+pub(super) fn compare(
+    state: &State,
+    first: &BTreeMap<Key, ReadResult>,
+    second: &BTreeMap<Key, ReadResult>,
+) {
     let mut history = state.history.lock();
     for (key, seen) in first {
         // Liveness probes write their keys between the two reads.
@@ -229,7 +233,7 @@ pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTree
             continue;
         }
         let other = second.get(key);
-        history.violate_key(
+        history.record_key_violation(
             key,
             &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"),
         );

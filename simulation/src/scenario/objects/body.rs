@@ -15,10 +15,10 @@ use crate::entropy::mix;
 #[must_use]
 pub(in crate::scenario) fn bytes_of(write: WriteId, length: usize) -> Bytes {
     let mut bytes = Vec::with_capacity(length + 8);
-    let mut place = 0_u64;
+    let mut index = 0_u64;
     while bytes.len() < length {
-        bytes.extend_from_slice(&mix(mix(write.0) ^ place).to_le_bytes());
-        place += 1;
+        bytes.extend_from_slice(&mix(mix(write.0) ^ index).to_le_bytes());
+        index += 1;
     }
     bytes.truncate(length);
     bytes.into()
@@ -35,38 +35,38 @@ pub(in crate::scenario) fn md5_of(write: WriteId, part: u16) -> [u8; 16] {
 
 /// The way in which a client's body ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario) enum End {
+pub(in crate::scenario) enum BodyEnd {
     /// The body is complete and valid.
-    Whole,
+    Complete,
     /// The client disconnects halfway.
-    Broken,
+    Disconnected,
     /// The digest does not match.
-    Refused,
+    BadDigest,
 }
 
 /// A request body that arrives in pieces, with delays between them.
 pub(in crate::scenario) struct SimBody {
-    left: Bytes,
+    remaining: Bytes,
     length: usize,
     md5: [u8; 16],
-    end: End,
+    end: BodyEnd,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    slow: u64,
+    delay_max_millis: u64,
 }
 
 impl SimBody {
     pub(in crate::scenario) fn new(
         bytes: Bytes,
         md5: [u8; 16],
-        end: End,
+        end: BodyEnd,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Self {
         let length = bytes.len();
         // One in eight clients is slow.
-        let slow = if entropy.below(8) == 0 { 400 } else { 1 };
-        Self { left: bytes, length, md5, end, clock, entropy, slow }
+        let delay_max_millis = if entropy.below(8) == 0 { 400 } else { 1 };
+        Self { remaining: bytes, length, md5, end, clock, entropy, delay_max_millis }
     }
 }
 
@@ -77,21 +77,21 @@ impl BodySource for SimBody {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        if self.end == End::Broken && self.left.len() <= self.length / 2 {
+        if self.end == BodyEnd::Disconnected && self.remaining.len() <= self.length / 2 {
             return Err(BodyError::Broken { reason: "the client disconnected".to_owned() });
         }
-        if self.left.is_empty() {
+        if self.remaining.is_empty() {
             return Ok(None);
         }
-        let most = (self.length / 3).max(1) as u64;
-        let wanted = usize::try_from(1 + self.entropy.below(most)).unwrap_or(1);
-        let piece = self.left.split_to(wanted.min(self.left.len()));
-        self.clock.sleep(Duration::from_millis(self.entropy.below(self.slow))).await;
+        let max = (self.length / 3).max(1) as u64;
+        let wanted = usize::try_from(1 + self.entropy.below(max)).unwrap_or(1);
+        let piece = self.remaining.split_to(wanted.min(self.remaining.len()));
+        self.clock.sleep(Duration::from_millis(self.entropy.below(self.delay_max_millis))).await;
         Ok(Some(piece))
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        if self.end == End::Refused {
+        if self.end == BodyEnd::BadDigest {
             return Err(BodyError::Rejected("the digest does not match".into()));
         }
         Ok(VerifiedBody { md5: BodyMd5::Known(self.md5), checksums: Vec::new() })

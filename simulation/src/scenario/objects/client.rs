@@ -18,15 +18,15 @@ use quorate::registry::BucketRecord;
 use quorate::replication::Outcome;
 use quorate::types::{Key, NodeId, UploadId};
 
-use super::body::{End, SimBody, bytes_of, md5_of};
-use super::history::{Content, Fate, Seen, Span, WriteId};
-use super::{BUCKET, Stage, State, WRITE_HEADER};
+use super::body::{BodyEnd, SimBody, bytes_of, md5_of};
+use super::history::{Content, ReadResult, Span, WriteId, WriteOutcome};
+use super::{BUCKET, Phase, State, WRITE_HEADER};
 use crate::trace::{Digest, Event};
 use crate::world::SimNode;
 
 /// The maximum duration of an operation. Requests are bounded by design, so exceeding it is a
 /// liveness violation.
-const OPERATION_MAX: Duration = Duration::from_secs(90);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The S3 minimum size for every part except the last.
 const PART_BYTES_MIN: usize = 5 << 20;
@@ -41,7 +41,7 @@ pub(super) struct Client {
 }
 
 /// The outcome label of an operation, for counters and the trace.
-type Word = &'static str;
+type OutcomeLabel = &'static str;
 
 impl Client {
     pub(super) fn new(state: &Arc<State>, node: &Arc<Node>, sim: &SimNode) -> Self {
@@ -58,28 +58,28 @@ impl Client {
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(20 + self.entropy.below(180))).await;
-            match self.state.stage() {
-                Stage::Before => continue,
-                Stage::Faults => {}
-                Stage::After => return,
+            match self.state.current_phase() {
+                Phase::Before => continue,
+                Phase::Faults => {}
+                Phase::After => return,
             }
             let Some(bucket) = self.node.directory.bucket(BUCKET) else {
                 continue;
             };
-            let key = self.some_key();
-            let deadline = deadline_in(&*self.clock, OPERATION_MAX);
+            let key = self.random_key();
+            let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
-                self.state.history.lock().violate_key(&key, &what);
+                let description = format!("I8: a request took longer than {OPERATION_TIMEOUT:?}");
+                self.state.history.lock().record_key_violation(&key, &description);
             }
         }
     }
 
-    fn some_key(&self) -> Key {
+    fn random_key(&self) -> Key {
         let keys = &self.state.keys;
-        let place = usize::try_from(self.entropy.below(keys.len() as u64)).unwrap_or_default();
-        keys[place].clone()
+        let index = usize::try_from(self.entropy.below(keys.len() as u64)).unwrap_or_default();
+        keys[index].clone()
     }
 
     async fn operate(&self, bucket: &BucketRecord, key: &Key) {
@@ -97,16 +97,16 @@ impl Client {
         self.state.world_time.elapsed()
     }
 
-    pub(super) fn note(&self, kind: &'static str, seen: u64, word: Word) {
-        *self.state.history.lock().operations.entry(word).or_default() += 1;
+    pub(super) fn record_operation(&self, kind: &'static str, seen: u64, label: OutcomeLabel) {
+        *self.state.history.lock().operations.entry(label).or_default() += 1;
         let node = self.gateway;
         let digest = Digest(seen);
-        let event = Event { from: node, to: node, kind, number: 0, digest, outcome: word };
+        let event = Event { from: node, to: node, kind, number: 0, digest, outcome: label };
         self.state.trace.record(event);
     }
 
     /// Picks a random length. The ranges cover inline, attached and extent storage.
-    fn some_length(&self) -> usize {
+    fn random_length(&self) -> usize {
         let (low, high) = match self.entropy.below(100) {
             0..40 if self.state.is_coded => (400_000, 2_000_000),
             0..4 => (0, 1),
@@ -123,30 +123,31 @@ impl Client {
         NewObject { headers, ..NewObject::default() }
     }
 
-    fn body(&self, bytes: Bytes, md5: [u8; 16], end: End) -> SimBody {
+    fn body(&self, bytes: Bytes, md5: [u8; 16], end: BodyEnd) -> SimBody {
         SimBody::new(bytes, md5, end, Arc::clone(&self.clock), self.entropy.fork("body"))
     }
 
     async fn put(&self, bucket: &BucketRecord, key: &Key) {
         let end = match self.entropy.below(30) {
-            0 => End::Broken,
-            1 => End::Refused,
-            _ => End::Whole,
+            0 => BodyEnd::Disconnected,
+            1 => BodyEnd::BadDigest,
+            _ => BodyEnd::Complete,
         };
-        let length = self.some_length();
-        if self.put_of(bucket, key, length, end).await.is_ok() && end == End::Refused {
-            let what = "I2: a PUT with a mismatched digest was acknowledged";
-            self.state.history.lock().violate_key(key, what);
+        let length = self.random_length();
+        if self.put_with_length(bucket, key, length, end).await.is_ok() && end == BodyEnd::BadDigest
+        {
+            let description = "I2: a PUT with a mismatched digest was acknowledged";
+            self.state.history.lock().record_key_violation(key, description);
         }
     }
 
     /// Writes an object of `length` bytes.
-    pub(super) async fn put_of(
+    pub(super) async fn put_with_length(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         length: usize,
-        end: End,
+        end: BodyEnd,
     ) -> Result<WriteId, CatalogError> {
         let content = Content::Object(length);
         let write = self.state.history.lock().begin(key, content, self.gateway, self.now());
@@ -157,43 +158,48 @@ impl Client {
             .catalog
             .put_object(bucket, key.clone(), object, WriteCondition::Always, &mut body)
             .await;
-        self.ended("put", write, &result);
+        self.record_write("put", write, &result);
         result.map(|_| write)
     }
 
-    fn ended<T>(&self, kind: &'static str, write: WriteId, result: &Result<T, CatalogError>) {
-        let (fate, detail) = match result {
-            Ok(_) => (Fate::Acknowledged, String::new()),
-            Err(error) => (fate_of(error), error.to_string()),
+    fn record_write<T>(
+        &self,
+        kind: &'static str,
+        write: WriteId,
+        result: &Result<T, CatalogError>,
+    ) {
+        let (outcome, detail) = match result {
+            Ok(_) => (WriteOutcome::Acknowledged, String::new()),
+            Err(error) => (outcome_of(error), error.to_string()),
         };
-        self.complain("write", result);
-        self.state.history.lock().end(write, fate, self.now(), detail);
-        let word = match fate {
-            Fate::Acknowledged => "write done",
-            Fate::Never => "write not done",
-            Fate::Unknown => "write unknown",
+        self.check_error("write", result);
+        self.state.history.lock().end(write, outcome, self.now(), detail);
+        let label = match outcome {
+            WriteOutcome::Acknowledged => "write done",
+            WriteOutcome::Failed => "write not done",
+            WriteOutcome::Unknown => "write unknown",
         };
-        self.note(kind, write.0, word);
+        self.record_operation(kind, write.0, label);
     }
 
     /// Records a violation if the result is an error that no injected fault explains.
-    fn complain<T>(&self, what: &str, result: &Result<T, CatalogError>) {
+    fn check_error<T>(&self, description: &str, result: &Result<T, CatalogError>) {
         if let Err(error) = result
-            && self.is_inexcusable(error)
+            && self.is_unexpected(error)
         {
             let via = self.gateway.short();
             let at = self.now().as_secs_f64();
-            let text = format!("I9: {what} via {via} at {at:.3} s: {error}");
+            let text = format!("I9: {description} via {via} at {at:.3} s: {error}");
             self.state.history.lock().violations.push(text);
         }
     }
 
-    fn is_inexcusable(&self, error: &CatalogError) -> bool {
+    fn is_unexpected(&self, error: &CatalogError) -> bool {
         match error {
             CatalogError::Internal { .. } => true,
             CatalogError::Full { .. } => !self.state.may_be_full,
             CatalogError::BytesUnavailable { reason } => {
-                reason.contains("inline bytes") || self.state.stage() == Stage::After
+                reason.contains("inline bytes") || self.state.current_phase() == Phase::After
             }
             _ => false,
         }
@@ -205,48 +211,53 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<WriteId, CatalogError> {
-        let write = self.state.history.lock().begin(key, Content::Gone, self.gateway, self.now());
+        let write =
+            self.state.history.lock().begin(key, Content::Deleted, self.gateway, self.now());
         let result = self.node.catalog.delete_object(bucket, key, DeletionRequest::default()).await;
-        self.ended("delete", write, &result);
+        self.record_write("delete", write, &result);
         result.map(|_| write)
     }
 
     /// Reads an object and checks its record and content against the history.
-    pub(super) async fn get(&self, bucket: &BucketRecord, key: &Key) -> Result<Seen, CatalogError> {
-        let from = self.state.history.lock().moment();
+    pub(super) async fn get(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<ReadResult, CatalogError> {
+        let from = self.state.history.lock().tick();
         let result = self.node.catalog.get_object(bucket, key, None).await;
-        self.complain("get", &result);
+        self.check_error("get", &result);
         let reader = match result {
             Ok(reader) => reader,
-            Err(CatalogError::NoSuchKey) => return Ok(self.saw_nothing("get", key, from)),
+            Err(CatalogError::NoSuchKey) => return Ok(self.check_absent("get", key, from)),
             Err(error) => {
-                self.note("get", 0, "read failed");
+                self.record_operation("get", 0, "read failed");
                 return Err(error);
             }
         };
-        let span = Span { from, to: self.state.history.lock().moment() };
-        let seen = self.saw(key, &reader.head, span, "get");
+        let span = Span { from, to: self.state.history.lock().tick() };
+        let seen = self.check_record(key, &reader.head, span, "get");
         let mut stream = reader.read(0..u64::MAX);
         let mut bytes = Vec::new();
         while let Some(piece) = stream.next().await {
-            self.complain(&format!("bytes of '{key}'"), &piece);
+            self.check_error(&format!("bytes of '{key}'"), &piece);
             match piece {
                 Ok(piece) => bytes.extend_from_slice(&piece),
                 Err(error) => {
-                    self.note("get", 0, "bytes broke off");
+                    self.record_operation("get", 0, "bytes broke off");
                     return Err(error);
                 }
             }
         }
-        if let Seen::Write(write) = seen
+        if let ReadResult::Write(write) = seen
             && bytes != bytes_of(write, bytes.len().max(reader.head.size as usize))
         {
-            let what = format!(
+            let description = format!(
                 "I5: a read returned {} bytes that differ from the content of write {}",
                 bytes.len(),
                 write.0
             );
-            self.state.history.lock().violate_key(key, &what);
+            self.state.history.lock().record_key_violation(key, &description);
         }
         Ok(seen)
     }
@@ -256,60 +267,65 @@ impl Client {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-    ) -> Result<Seen, CatalogError> {
-        let from = self.state.history.lock().moment();
+    ) -> Result<ReadResult, CatalogError> {
+        let from = self.state.history.lock().tick();
         let result = self.node.catalog.head_object(bucket, key, None).await;
-        self.complain("head", &result);
+        self.check_error("head", &result);
         match result {
             Ok((head, _)) => {
-                let span = Span { from, to: self.state.history.lock().moment() };
-                Ok(self.saw(key, &head, span, "head"))
+                let span = Span { from, to: self.state.history.lock().tick() };
+                Ok(self.check_record(key, &head, span, "head"))
             }
-            Err(CatalogError::NoSuchKey) => Ok(self.saw_nothing("head", key, from)),
+            Err(CatalogError::NoSuchKey) => Ok(self.check_absent("head", key, from)),
             Err(error) => {
-                self.note("head", 0, "read failed");
+                self.record_operation("head", 0, "read failed");
                 Err(error)
             }
         }
     }
 
-    fn saw_nothing(&self, kind: &'static str, key: &Key, from: super::history::Moment) -> Seen {
+    fn check_absent(
+        &self,
+        kind: &'static str,
+        key: &Key,
+        from: super::history::LogicalTime,
+    ) -> ReadResult {
         let mut history = self.state.history.lock();
-        let span = Span { from, to: history.moment() };
-        let how =
+        let span = Span { from, to: history.tick() };
+        let context =
             format!("{kind} via {} at {:.3} s", self.gateway.short(), self.now().as_secs_f64());
-        history.check(key, Seen::Absent, span, &how);
+        history.check(key, ReadResult::Absent, span, &context);
         drop(history);
-        self.note(kind, 0, "read done");
-        Seen::Absent
+        self.record_operation(kind, 0, "read done");
+        ReadResult::Absent
     }
 
     /// Checks an object record against the history and returns the write that created it.
-    pub(super) fn saw(
+    pub(super) fn check_record(
         &self,
         key: &Key,
-        head: &ObjectRecord,
+        record: &ObjectRecord,
         span: Span,
         kind: &'static str,
-    ) -> Seen {
-        let how =
+    ) -> ReadResult {
+        let context =
             format!("{kind} via {} at {:.3} s", self.gateway.short(), self.now().as_secs_f64());
-        let header = head.headers.iter().find(|(name, _)| name == WRITE_HEADER);
+        let header = record.headers.iter().find(|(name, _)| name == WRITE_HEADER);
         let number = header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0);
         let write = WriteId(number);
         let mut history = self.state.history.lock();
-        history.check(key, Seen::Write(write), span, &how);
+        history.check(key, ReadResult::Write(write), span, &context);
         let expected = history.content(key, write);
-        if expected != usize::try_from(head.size).ok().map(Content::Object) {
-            let what = format!(
-                "I5: the object record has size {}, expected {expected:?} ({how})",
-                head.size
+        if expected != usize::try_from(record.size).ok().map(Content::Object) {
+            let description = format!(
+                "I5: the object record has size {}, expected {expected:?} ({context})",
+                record.size
             );
-            history.violate_key(key, &what);
+            history.record_key_violation(key, &description);
         }
         drop(history);
-        self.note(kind, number, "read done");
-        Seen::Write(write)
+        self.record_operation(kind, number, "read done");
+        ReadResult::Write(write)
     }
 
     /// Runs a multipart upload and then completes or aborts it.
@@ -318,37 +334,37 @@ impl Client {
         let write = self.state.history.lock().begin(key, content, self.gateway, self.now());
         let catalog = &self.node.catalog;
         let created = catalog.uploads().create(bucket, key.clone(), Self::new_object(write)).await;
-        self.complain("create upload", &created);
+        self.check_error("create upload", &created);
         let Ok((upload, _)) = created else {
-            return self.not_even_begun(write);
+            return self.abandon_upload(write);
         };
         let mut lengths = vec![usize::try_from(self.entropy.below(20_000)).unwrap_or_default()];
         if self.entropy.below(40) == 0 {
             lengths.insert(0, PART_BYTES_MIN);
         }
-        let whole = bytes_of(write, lengths.iter().sum());
-        let mut named = Vec::new();
-        let mut left = whole.clone();
+        let body = bytes_of(write, lengths.iter().sum());
+        let mut parts = Vec::new();
+        let mut remaining = body.clone();
         for (number, length) in (1_u16..).zip(lengths) {
-            let bytes = left.split_to(length);
+            let bytes = remaining.split_to(length);
             if !self.part(bucket, key, (upload, write, number), bytes).await {
-                return self.not_even_begun(write);
+                return self.abandon_upload(write);
             }
             let etag = hex_of(md5_of(write, number));
-            named.push(CompletedPart { number, etag, checksums: Vec::new() });
+            parts.push(CompletedPart { number, etag, checksums: Vec::new() });
         }
         if self.entropy.below(5) == 0 {
-            return self.abort(bucket, key, upload, write, named).await;
+            return self.abort(bucket, key, upload, write, parts).await;
         }
-        let content = Content::Object(whole.len());
+        let content = Content::Object(body.len());
         self.state.history.lock().invoke(write, content, self.now());
-        self.complete(bucket, key, (upload, write), named).await;
+        self.complete(bucket, key, (upload, write), parts).await;
     }
 
-    fn not_even_begun(&self, write: WriteId) {
+    fn abandon_upload(&self, write: WriteId) {
         let detail = "the upload was not completed".to_owned();
-        self.state.history.lock().end(write, Fate::Never, self.now(), detail);
-        self.note("upload", write.0, "upload not begun");
+        self.state.history.lock().end(write, WriteOutcome::Failed, self.now(), detail);
+        self.record_operation("upload", write.0, "upload not begun");
     }
 
     /// Uploads one part, sometimes over an earlier part with other content, and checks that it is
@@ -363,18 +379,18 @@ impl Client {
         let catalog = &self.node.catalog;
         if self.entropy.below(4) == 0 {
             let mut other =
-                self.body(bytes_of(WriteId(write.0 | 1 << 40), 700), [1; 16], End::Whole);
+                self.body(bytes_of(WriteId(write.0 | 1 << 40), 700), [1; 16], BodyEnd::Complete);
             let replaced =
                 catalog.uploads().put_part(bucket, key, upload, number, &mut other).await;
-            self.complain("part", &replaced);
+            self.check_error("part", &replaced);
             if replaced.is_err() {
                 // The failed part may still arrive later and overwrite its replacement.
                 return false;
             }
         }
-        let mut body = self.body(bytes, md5_of(write, number), End::Whole);
+        let mut body = self.body(bytes, md5_of(write, number), BodyEnd::Complete);
         let put = catalog.uploads().put_part(bucket, key, upload, number, &mut body).await;
-        self.complain("part", &put);
+        self.check_error("part", &put);
         if put.is_err() {
             return false;
         }
@@ -382,9 +398,9 @@ impl Client {
         if let Ok(page) = catalog.uploads().list_parts(bucket, key, upload, request).await {
             let etag = page.parts.first().map(|part| part.etag.clone());
             if etag != Some(hex_of(md5_of(write, number))) {
-                let what =
+                let description =
                     format!("I2: part {number} was acknowledged but is listed with ETag {etag:?}");
-                self.state.history.lock().violate_key(key, &what);
+                self.state.history.lock().record_key_violation(key, &description);
             }
         }
         true
@@ -395,40 +411,44 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
         (upload, write): (UploadId, WriteId),
-        named: Vec<CompletedPart>,
+        parts: Vec<CompletedPart>,
     ) {
         let catalog = &self.node.catalog;
-        let mut fate = Fate::Never;
+        let mut outcome = WriteOutcome::Failed;
         let mut detail = String::new();
         for _ in 0..3 {
-            let done = catalog.uploads().complete(bucket, key, upload, named.clone().into()).await;
-            self.complain("complete", &done);
+            let done = catalog.uploads().complete(bucket, key, upload, parts.clone().into()).await;
+            self.check_error("complete", &done);
             match done {
                 Ok(_) => {
-                    fate = Fate::Acknowledged;
+                    outcome = WriteOutcome::Acknowledged;
                     break;
                 }
                 Err(error) => {
-                    if fate_of(&error) == Fate::Unknown {
-                        fate = Fate::Unknown;
+                    if outcome_of(&error) == WriteOutcome::Unknown {
+                        outcome = WriteOutcome::Unknown;
                     }
                     detail = error.to_string();
                 }
             }
             self.clock.sleep(Duration::from_millis(self.entropy.below(2_000))).await;
         }
-        self.state.history.lock().end(write, fate, self.now(), detail);
-        let word = match fate {
-            Fate::Acknowledged => "upload done",
-            Fate::Never => "upload not done",
-            Fate::Unknown => "upload unknown",
+        self.state.history.lock().end(write, outcome, self.now(), detail);
+        let label = match outcome {
+            WriteOutcome::Acknowledged => "upload done",
+            WriteOutcome::Failed => "upload not done",
+            WriteOutcome::Unknown => "upload unknown",
         };
-        self.note("upload", write.0, word);
-        if fate == Fate::Acknowledged && self.entropy.below(3) == 0 {
-            let again = catalog.uploads().complete(bucket, key, upload, named.into()).await;
-            if matches!(again, Err(CatalogError::NoSuchUpload | CatalogError::InvalidPart { .. })) {
-                let what = format!("a repeated completion of write {} was rejected", write.0);
-                self.state.history.lock().violate_key(key, &what);
+        self.record_operation("upload", write.0, label);
+        if outcome == WriteOutcome::Acknowledged && self.entropy.below(3) == 0 {
+            let repeated = catalog.uploads().complete(bucket, key, upload, parts.into()).await;
+            if matches!(
+                repeated,
+                Err(CatalogError::NoSuchUpload | CatalogError::InvalidPart { .. })
+            ) {
+                let description =
+                    format!("a repeated completion of write {} was rejected", write.0);
+                self.state.history.lock().record_key_violation(key, &description);
             }
         }
     }
@@ -439,17 +459,17 @@ impl Client {
         key: &Key,
         upload: UploadId,
         write: WriteId,
-        named: Vec<CompletedPart>,
+        parts: Vec<CompletedPart>,
     ) {
         let catalog = &self.node.catalog;
         let aborted = catalog.uploads().abort(bucket, key, upload).await;
-        self.complain("abort", &aborted);
-        self.not_even_begun(write);
+        self.check_error("abort", &aborted);
+        self.abandon_upload(write);
         if aborted.is_ok() {
-            let after = catalog.uploads().complete(bucket, key, upload, named.into()).await;
+            let after = catalog.uploads().complete(bucket, key, upload, parts.into()).await;
             if after.is_ok() {
-                let what = "I2: an aborted upload was completed";
-                self.state.history.lock().violate_key(key, what);
+                let description = "I2: an aborted upload was completed";
+                self.state.history.lock().record_key_violation(key, description);
             }
         }
     }
@@ -460,11 +480,11 @@ fn hex_of(md5: [u8; 16]) -> String {
 }
 
 /// Returns the write outcome that an error implies.
-fn fate_of(error: &CatalogError) -> Fate {
+fn outcome_of(error: &CatalogError) -> WriteOutcome {
     match error {
         CatalogError::Unavailable { outcome: Outcome::Unknown, .. }
         | CatalogError::BytesUnavailable { .. }
-        | CatalogError::Internal { .. } => Fate::Unknown,
-        _ => Fate::Never,
+        | CatalogError::Internal { .. } => WriteOutcome::Unknown,
+        _ => WriteOutcome::Failed,
     }
 }

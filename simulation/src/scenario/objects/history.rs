@@ -11,10 +11,10 @@ use std::time::Duration;
 use quorate::types::{Key, NodeId};
 
 /// The time after which a write with an unknown outcome has either taken effect or never will.
-const UNDER_WAY_MAX: Duration = Duration::from_secs(40);
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
 
 /// The maximum number of history lines in a violation message.
-const SHOWN_MAX: usize = 14;
+const HISTORY_LINES_MAX: usize = 14;
 
 /// The number of a write, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,23 +26,23 @@ pub(super) enum Content {
     /// An object with this length in bytes.
     Object(usize),
     /// The key is deleted.
-    Gone,
+    Deleted,
 }
 
 /// The outcome of a write as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteOutcome {
     /// The write was acknowledged.
     Acknowledged,
     /// The write definitely had no effect.
-    Never,
+    Failed,
     /// The write may or may not have taken effect.
     Unknown,
 }
 
 /// A position in the global order of client events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Moment(u64);
+pub(super) struct LogicalTime(u64);
 
 #[derive(Clone, Debug)]
 struct Write {
@@ -50,17 +50,17 @@ struct Write {
     key: Key,
     content: Content,
     via: NodeId,
-    invoked: Moment,
+    invoked: LogicalTime,
     invoked_at: Duration,
-    completed: Option<Moment>,
+    completed: Option<LogicalTime>,
     completed_at: Duration,
-    fate: Fate,
+    outcome: WriteOutcome,
     detail: String,
 }
 
 /// The result of reading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Seen {
+pub(super) enum ReadResult {
     /// The read returned this write.
     Write(WriteId),
     /// The key did not exist.
@@ -71,15 +71,15 @@ pub(super) enum Seen {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     /// A position before the request was sent.
-    pub(super) from: Moment,
+    pub(super) from: LogicalTime,
     /// A position after the response was received.
-    pub(super) to: Moment,
+    pub(super) to: LogicalTime,
 }
 
 /// The history of all client operations.
 #[derive(Default)]
 pub(super) struct History {
-    moments: u64,
+    clock: u64,
     writes: Vec<Write>,
     by_key: BTreeMap<Key, Vec<WriteId>>,
     seen: BTreeSet<WriteId>,
@@ -91,9 +91,9 @@ pub(super) struct History {
 
 impl History {
     /// Advances the logical clock and returns its new value.
-    pub(super) fn moment(&mut self) -> Moment {
-        self.moments += 1;
-        Moment(self.moments)
+    pub(super) fn tick(&mut self) -> LogicalTime {
+        self.clock += 1;
+        LogicalTime(self.clock)
     }
 
     /// Records the start of a write. Its outcome is unknown until it ends.
@@ -105,7 +105,7 @@ impl History {
         at: Duration,
     ) -> WriteId {
         let id = WriteId(self.writes.len() as u64 + 1);
-        let invoked = self.moment();
+        let invoked = self.tick();
         self.writes.push(Write {
             id,
             key: key.clone(),
@@ -115,7 +115,7 @@ impl History {
             invoked_at: at,
             completed: None,
             completed_at: Duration::MAX,
-            fate: Fate::Unknown,
+            outcome: WriteOutcome::Unknown,
             detail: String::new(),
         });
         self.by_key.entry(key.clone()).or_default().push(id);
@@ -125,17 +125,17 @@ impl History {
     /// Moves the start of a prepared write to now, which is the earliest time that it can take
     /// effect.
     pub(super) fn invoke(&mut self, id: WriteId, content: Content, at: Duration) {
-        let invoked = self.moment();
+        let invoked = self.tick();
         if let Some(write) = self.write_mut(id) {
             (write.invoked, write.invoked_at, write.content) = (invoked, at, content);
         }
     }
 
     /// Records the outcome of a write.
-    pub(super) fn end(&mut self, id: WriteId, fate: Fate, at: Duration, detail: String) {
-        let completed = self.moment();
+    pub(super) fn end(&mut self, id: WriteId, outcome: WriteOutcome, at: Duration, detail: String) {
+        let completed = self.tick();
         if let Some(write) = self.write_mut(id) {
-            (write.fate, write.detail) = (fate, detail);
+            (write.outcome, write.detail) = (outcome, detail);
             (write.completed, write.completed_at) = (Some(completed), at);
         }
     }
@@ -165,23 +165,24 @@ impl History {
 
     /// Checks that a read of `key` during `span` may return `seen`. The error explains the
     /// violation.
-    pub(super) fn permits(&self, key: &Key, seen: Seen, span: Span) -> Result<(), String> {
+    pub(super) fn permits(&self, key: &Key, seen: ReadResult, span: Span) -> Result<(), String> {
         match seen {
-            Seen::Write(id) => match self.write(id).filter(|write| write.key == *key) {
+            ReadResult::Write(id) => match self.write(id).filter(|write| write.key == *key) {
                 None => Err(format!("I5: write {} was never issued for this key", id.0)),
-                Some(write) => self.explains(write, span),
+                Some(write) => self.check_visible(write, span),
             },
-            Seen::Absent => self.explains_absence(key, span),
+            ReadResult::Absent => self.check_absence(key, span),
         }
     }
 
-    fn explains_absence(&self, key: &Key, span: Span) -> Result<(), String> {
-        let Err(newer) = self.still_stands(key, Moment(0), Duration::ZERO, span) else {
+    fn check_absence(&self, key: &Key, span: Span) -> Result<(), String> {
+        let Err(newer) = self.check_not_superseded(key, LogicalTime(0), Duration::ZERO, span)
+        else {
             return Ok(());
         };
         let mut last = format!("the key was not found, although {newer}");
-        for write in self.writes_of(key).filter(|write| write.content == Content::Gone) {
-            match self.explains(write, span) {
+        for write in self.writes_of(key).filter(|write| write.content == Content::Deleted) {
+            match self.check_visible(write, span) {
                 Ok(()) => return Ok(()),
                 Err(reason) => {
                     last = format!(
@@ -194,39 +195,39 @@ impl History {
     }
 
     /// Checks that a read during `span` may return `write`.
-    fn explains(&self, write: &Write, span: Span) -> Result<(), String> {
+    fn check_visible(&self, write: &Write, span: Span) -> Result<(), String> {
         let id = write.id.0;
-        if write.fate == Fate::Never {
+        if write.outcome == WriteOutcome::Failed {
             return Err(format!("I9: write {id} is visible but was reported as failed"));
         }
         if write.invoked > span.to {
             return Err(format!("I9: write {id} was read before it was issued"));
         }
-        let (ended, ended_at) = match (write.fate, write.completed) {
-            (Fate::Acknowledged, Some(completed)) => (completed, write.completed_at),
-            _ => (Moment(u64::MAX), write.invoked_at + UNDER_WAY_MAX),
+        let (ended, ended_at) = match (write.outcome, write.completed) {
+            (WriteOutcome::Acknowledged, Some(completed)) => (completed, write.completed_at),
+            _ => (LogicalTime(u64::MAX), write.invoked_at + IN_FLIGHT_MAX),
         };
-        self.still_stands(&write.key, ended, ended_at, span)
+        self.check_not_superseded(&write.key, ended, ended_at, span)
             .map_err(|newer| format!("I2: a read returned write {id}, although {newer}"))
     }
 
     /// Checks that no acknowledged write both started after `ended` and completed before the read
     /// started.
-    fn still_stands(
+    fn check_not_superseded(
         &self,
         key: &Key,
-        ended: Moment,
+        ended: LogicalTime,
         ended_at: Duration,
         span: Span,
     ) -> Result<(), String> {
         let newer = self.writes_of(key).find(|other| {
-            let began_after = if ended == Moment(u64::MAX) {
+            let began_after = if ended == LogicalTime(u64::MAX) {
                 other.invoked_at > ended_at
             } else {
                 other.invoked > ended
             };
             let known = other.completed.is_some_and(|completed| completed < span.from);
-            other.fate == Fate::Acknowledged && known && began_after
+            other.outcome == WriteOutcome::Acknowledged && known && began_after
         });
         match newer {
             None => Ok(()),
@@ -238,49 +239,49 @@ impl History {
     }
 
     /// Checks the result of a read, and records it for the final check.
-    pub(super) fn check(&mut self, key: &Key, seen: Seen, span: Span, how: &str) {
-        if let Seen::Write(id) = seen {
+    pub(super) fn check(&mut self, key: &Key, seen: ReadResult, span: Span, context: &str) {
+        if let ReadResult::Write(id) = seen {
             self.seen.insert(id);
         }
         if let Err(reason) = self.permits(key, seen, span) {
-            self.violate_key(
+            self.record_key_violation(
                 key,
-                &format!("{reason} ({how}, logical time {:?})", (span.from.0, span.to.0)),
+                &format!("{reason} ({context}, logical time {:?})", (span.from.0, span.to.0)),
             );
         }
     }
 
     /// Returns whether a read during `span` may find an object under `key`.
     pub(super) fn may_be_live(&self, key: &Key, span: Span) -> bool {
-        let objects = self.writes_of(key).filter(|write| write.content != Content::Gone);
-        objects.into_iter().any(|write| self.explains(write, span).is_ok())
+        let objects = self.writes_of(key).filter(|write| write.content != Content::Deleted);
+        objects.into_iter().any(|write| self.check_visible(write, span).is_ok())
     }
 
     /// Records a violation together with the history of its key.
-    pub(super) fn violate_key(&mut self, key: &Key, what: &str) {
+    pub(super) fn record_key_violation(&mut self, key: &Key, violation: &str) {
         let history = self.describe(key);
-        self.violations.push(format!("key '{key}': {what}\n{history}"));
+        self.violations.push(format!("key '{key}': {violation}\n{history}"));
     }
 
     /// Checks that no write that was read was reported as failed, either before or after the read.
     pub(super) fn check_seen(&mut self) {
-        let never: Vec<(WriteId, Key)> = self
+        let failed: Vec<(WriteId, Key)> = self
             .seen
             .iter()
             .filter_map(|id| self.write(*id))
-            .filter(|write| write.fate == Fate::Never)
+            .filter(|write| write.outcome == WriteOutcome::Failed)
             .map(|write| (write.id, write.key.clone()))
             .collect();
-        for (id, key) in never {
-            let what = format!("I9: write {} was read but was reported as failed", id.0);
-            self.violate_key(&key, &what);
+        for (id, key) in failed {
+            let violation = format!("I9: write {} was read but was reported as failed", id.0);
+            self.record_key_violation(&key, &violation);
         }
     }
 
     /// Formats the most recent writes of a key.
     pub(super) fn describe(&self, key: &Key) -> String {
         let writes: Vec<&Write> = self.writes_of(key).collect();
-        let skipped = writes.len().saturating_sub(SHOWN_MAX);
+        let skipped = writes.len().saturating_sub(HISTORY_LINES_MAX);
         let mut text = String::new();
         for write in &writes[skipped..] {
             let completed = write.completed.map_or(0, |completed| completed.0);
@@ -298,7 +299,7 @@ impl History {
                 write.invoked.0,
                 completed,
                 write.invoked_at.as_secs_f64(),
-                write.fate,
+                write.outcome,
                 write.detail,
             );
         }

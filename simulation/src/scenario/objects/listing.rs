@@ -6,7 +6,7 @@ use quorate::registry::BucketRecord;
 use quorate::types::Key;
 
 use super::client::Client;
-use super::history::{Seen, Span};
+use super::history::{ReadResult, Span};
 
 /// The maximum number of pages in one listing, which far exceeds the number of keys.
 const PAGES_MAX: usize = 400;
@@ -34,17 +34,17 @@ impl Client {
         mut request: ListObjects,
     ) -> Result<(), CatalogError> {
         for _ in 0..PAGES_MAX {
-            let from = self.state.history.lock().moment();
+            let from = self.state.history.lock().tick();
             let page = match self.node.catalog.list_objects(bucket, &request).await {
                 Ok(page) => page,
                 Err(error) => {
-                    self.note("list", 0, "read failed");
+                    self.record_operation("list", 0, "read failed");
                     return Err(error);
                 }
             };
-            let span = Span { from, to: self.state.history.lock().moment() };
+            let span = Span { from, to: self.state.history.lock().tick() };
             self.check_page(&request, &page, span);
-            self.note("list", page.entries.len() as u64, "read done");
+            self.record_operation("list", page.entries.len() as u64, "read done");
             match page.next {
                 Some(next) => request.after = next,
                 None => return Ok(()),
@@ -59,20 +59,21 @@ impl Client {
         let ordered = positions.windows(2).all(|pair| pair[0] < pair[1]);
         let after = positions.first().is_none_or(|first| *first > request.after);
         if !ordered || !after || positions.len() > request.max {
-            let what = format!("a page of {request:?} is out of order or too long: {positions:?}");
-            self.state.history.lock().violations.push(what);
+            let violation =
+                format!("a page of {request:?} is out of order or too long: {positions:?}");
+            self.state.history.lock().violations.push(violation);
         }
         for entry in &page.entries {
-            if let ListEntry::Object(head) = entry {
-                self.saw(&head.key, head, span, "list");
+            if let ListEntry::Object(record) = entry {
+                self.check_record(&record.key, record, span, "list");
             }
         }
-        self.check_groups(request, page, span);
+        self.check_common_prefixes(request, page, span);
         self.check_missing(request, page, &positions, span);
     }
 
     /// Checks that each common prefix covers at least one live key.
-    fn check_groups(&self, request: &ListObjects, page: &ListPage, span: Span) {
+    fn check_common_prefixes(&self, request: &ListObjects, page: &ListPage, span: Span) {
         let mut history = self.state.history.lock();
         let keys = history.keys();
         for entry in &page.entries {
@@ -82,24 +83,25 @@ impl Client {
             let mut members =
                 keys.iter().filter(|key| position_of(request, key) == Some(group.clone()));
             if !members.any(|key| history.may_be_live(key, span)) {
-                let what = format!("I4: common prefix {group:?} is listed but has no live key");
-                history.violations.push(what);
+                let violation =
+                    format!("I4: common prefix {group:?} is listed but has no live key");
+                history.violations.push(violation);
             }
         }
     }
 
     /// Checks that each key in the page's range that is not listed may be absent.
-    fn check_missing(&self, request: &ListObjects, page: &ListPage, shown: &[Bytes], span: Span) {
-        let how = format!("list via {} at {:.3} s", self.gateway.short(), self.state.seconds());
+    fn check_missing(&self, request: &ListObjects, page: &ListPage, listed: &[Bytes], span: Span) {
+        let context = format!("list via {} at {:.3} s", self.gateway.short(), self.state.seconds());
         let mut history = self.state.history.lock();
         for key in history.keys() {
             let Some(position) = position_of(request, &key) else {
                 continue;
             };
-            let passed =
+            let in_range =
                 position > request.after && page.next.as_ref().is_none_or(|next| position <= *next);
-            if passed && !shown.contains(&position) {
-                history.check(&key, Seen::Absent, span, &how);
+            if in_range && !listed.contains(&position) {
+                history.check(&key, ReadResult::Absent, span, &context);
             }
         }
     }
@@ -107,7 +109,7 @@ impl Client {
 
 fn position(entry: &ListEntry) -> Bytes {
     match entry {
-        ListEntry::Object(head) => head.key.to_bytes(),
+        ListEntry::Object(record) => record.key.to_bytes(),
         ListEntry::CommonPrefix(prefix) => prefix.clone(),
     }
 }

@@ -24,12 +24,12 @@ use parking_lot::Mutex;
 use quorate::env::Tasks;
 use quorate::types::Key;
 
-use super::stage::{self, Curtain, Found, Stage};
+use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};
 use crate::clock::WorldTime;
-use crate::cluster::{Cluster, Started};
+use crate::cluster::{Cluster, StartCallback};
 use crate::entropy::Seed;
-use crate::faults::{BAYS, CLOCKS, DISKS, Kind, MACHINES, Mix, NETWORK, RUIN};
+use crate::faults::{CLOCKS, DESTRUCTIVE, DISKS, FaultMix, Kind, MACHINES, MULTI_DISK, NETWORK};
 use crate::trace::Trace;
 use crate::world::simulate;
 
@@ -43,48 +43,49 @@ const BUCKET: &str = "objects";
 const WRITE_HEADER: &str = "x-amz-meta-write";
 
 /// The time after healing within which every request must succeed.
-const LIVELY_AGAIN: Duration = Duration::from_secs(30);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time in which each machine scrubs all its data and repairs any corruption.
-const SCRUBBED: Duration = Duration::from_secs(150);
+const SCRUB_TIME: Duration = Duration::from_secs(150);
 
 /// The time in which the extents of a lost disk are fetched again. Extents that a failed write left
 /// only on that disk are freed instead.
-const DISKS_EMPTIED: Duration = Duration::from_secs(900);
+const DISK_DRAIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Generates the plan for `seed`.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let nodes = [3, 3, 3, 4, 5, 5, 6, 7];
     let nodes = crate::faults::pick(seed.of("nodes"), &nodes);
     let plan = Plan::sized(seed, nodes);
     // Half of the runs have no clock faults, which rules out clock skew as the cause of a lost
     // write.
     let clocks = if seed.of("clocks").happens(500) { CLOCKS } else { &[] };
-    plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN, clocks])
+    plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, DESTRUCTIVE, clocks])
 }
 
 /// Generates a plan with many large, erasure-coded objects.
 #[must_use]
-pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
+pub fn generate_erasure_plan(seed: Seed, span: Duration) -> Plan {
     let (nodes, code) = crate::faults::pick(seed.of("code"), &CODES);
     let sizes = Plan::sized(seed, nodes);
     // Few keys are used because every stored replica of an object occupies memory.
     let plan = Plan { code: code.parse().ok(), copies: 3, keys: sizes.keys.min(6), ..sizes };
-    plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN])
+    plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, DESTRUCTIVE])
 }
 
 /// Generates a plan for multi-disk machines, with either replication or erasure coding.
 #[must_use]
-pub fn draw_disks(seed: Seed, span: Duration) -> Plan {
+pub fn generate_multi_disk_plan(seed: Seed, span: Duration) -> Plan {
     let is_coded = seed.of("coded").happens(300);
-    let mut plan = if is_coded { draw_coded(seed, span) } else { draw(seed, span) };
+    let mut plan =
+        if is_coded { generate_erasure_plan(seed, span) } else { generate_plan(seed, span) };
     plan.bays = crate::faults::pick(seed.of("bays"), &[2, 3]);
     // Every run has single-disk faults in addition to the random fault mix.
-    let mix = Mix::of(BAYS, span / 4);
-    let of_bays = crate::faults::plan(seed.of("bays' faults"), &plan.machine_ids(), span, &mix);
+    let mix = FaultMix::of(MULTI_DISK, span / 4);
+    let disk_faults = crate::faults::plan(seed.of("bays' faults"), &plan.machine_ids(), span, &mix);
     plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS]);
-    plan.faults.extend(of_bays);
+    plan.faults.extend(disk_faults);
     plan
 }
 
@@ -96,7 +97,7 @@ struct State {
     keys: Vec<Key>,
     world_time: WorldTime,
     trace: Arc<Trace>,
-    curtain: Curtain,
+    phase: SharedPhase,
     /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
     /// Whether large objects are erasure-coded.
@@ -105,16 +106,16 @@ struct State {
 }
 
 impl State {
-    fn stage(&self) -> Stage {
-        self.curtain.stage()
+    fn current_phase(&self) -> Phase {
+        self.phase.stage()
     }
 
     fn seconds(&self) -> f64 {
         self.world_time.elapsed().as_secs_f64()
     }
 
-    fn violate(&self, what: String) {
-        self.history.lock().violations.push(what);
+    fn record_violation(&self, violation: String) {
+        self.history.lock().violations.push(violation);
     }
 }
 
@@ -128,23 +129,23 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
+    let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
         keys: plan.key_names(),
         world_time: world.time(),
         trace: Arc::clone(world.trace()),
-        curtain: Curtain::default(),
+        phase: SharedPhase::default(),
         may_be_full: plan.strikes(&[Kind::DiskFull]),
         is_coded: plan.code.is_some(),
         history: Mutex::default(),
     });
-    let cluster = stage::cluster_of(&world, plan, clients(&state, plan.clients))?;
-    if let Err(error) = conduct(&cluster, &state, seed, plan).await {
-        state.violate(format!("I8: {error:#}"));
+    let cluster = phases::create_cluster(&world, plan, clients(&state, plan.clients))?;
+    if let Err(error) = run_phases(&cluster, &state, seed, plan).await {
+        state.record_violation(format!("I8: {error:#}"));
     }
     let mut history = state.history.lock();
     history.check_seen();
-    let found = Found {
+    let findings = Findings {
         operations: history.operations.clone(),
         violations: std::mem::take(&mut history.violations),
         more_lines: history
@@ -154,14 +155,14 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
             .collect(),
     };
     drop(history);
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns clients on each node that starts.
-fn clients(state: &Arc<State>, count: u8) -> Started {
+fn clients(state: &Arc<State>, count: u8) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.stage() == Stage::After {
+        if state.current_phase() == Phase::After {
             return;
         }
         for _ in 0..count {
@@ -171,47 +172,47 @@ fn clients(state: &Arc<State>, count: u8) -> Started {
     })
 }
 
-async fn conduct(
+async fn run_phases(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
     seed: Seed,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    stage::found(cluster, plan, BUCKET).await?;
-    state.curtain.enter(Stage::Faults);
-    stage::suffer(cluster, plan).await;
-    state.curtain.enter(Stage::After);
-    stage::end_changes(cluster, plan).await?;
+    phases::bootstrap(cluster, plan, BUCKET).await?;
+    state.phase.enter(Phase::Faults);
+    phases::inject_faults(cluster, plan).await;
+    state.phase.enter(Phase::After);
+    phases::finish_membership_changes(cluster, plan).await?;
 
     // The core phase needs a majority to be sufficient. That is not the case if a wiped node is
     // rebuilding, because it does not count toward a quorum, or if objects are erasure-coded.
     if !plan.strikes(&[Kind::Wipe]) && plan.code.is_none() {
-        let core = stage::heal_core(cluster, seed, plan);
-        audit::is_lively(cluster, state, &core, LIVELY_AGAIN).await?;
+        let core = phases::heal_core(cluster, seed, plan);
+        audit::check_liveness(cluster, state, &core, LIVENESS_TIMEOUT).await?;
     }
-    stage::heal_all(cluster);
+    phases::heal_all(cluster);
     let nodes = cluster.members();
-    audit::is_lively(cluster, state, &nodes, LIVELY_AGAIN).await?;
+    audit::check_liveness(cluster, state, &nodes, LIVENESS_TIMEOUT).await?;
     // Waits for multipart completions whose clients have disconnected.
     cluster.world().time().sleep(plan.answer() * 8).await;
     let before = audit::converge(cluster, state).await?;
-    stage::restart_all(cluster);
-    audit::is_lively(cluster, state, &nodes, LIVELY_AGAIN).await?;
+    phases::restart_all(cluster);
+    audit::check_liveness(cluster, state, &nodes, LIVENESS_TIMEOUT).await?;
     let after = audit::converge(cluster, state).await?;
     audit::compare(state, &before, &after);
-    if plan.strikes(RUIN) {
+    if plan.strikes(DESTRUCTIVE) {
         // No other machine may fail until the destroyed data has been detected and repaired.
-        cluster.world().time().sleep(SCRUBBED).await;
+        cluster.world().time().sleep(SCRUB_TIME).await;
     }
     if plan.bays > 0 {
-        cluster.until_disks_are_emptied(DISKS_EMPTIED).await?;
+        cluster.until_disks_are_emptied(DISK_DRAIN_TIMEOUT).await?;
     }
     // A wiped machine counts toward quorums again only after repair has reached enough replicas
     // since its restart.
     if !plan.strikes(&[Kind::Wipe]) && nodes.len() > 2 {
-        audit::spares_each(cluster, state, &after).await?;
+        audit::check_single_node_failures(cluster, state, &after).await?;
     }
-    audit::is_tidy(cluster, plan.answer() * 20).await?;
+    audit::wait_for_gc(cluster, plan.answer() * 20).await?;
     let last = audit::converge(cluster, state).await?;
     audit::compare(state, &after, &last);
     super::health::is_not_critical(cluster).await

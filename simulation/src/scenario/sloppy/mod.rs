@@ -9,7 +9,7 @@
 //!   sum of its rows (I2, I3, I4, I9).
 //! - A key-value entry never loses a sibling that no writer has read.
 
-pub(super) mod converge;
+pub(super) mod convergence;
 mod siblings;
 mod writer;
 
@@ -23,9 +23,9 @@ use quorate::env::Tasks;
 use quorate::replication::Level;
 use quorate::types::Key;
 
-use super::stage::{self, Curtain, Found, Stage};
+use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};
-use crate::cluster::{Cluster, Started};
+use crate::cluster::{Cluster, StartCallback};
 use crate::entropy::Seed;
 use crate::faults::{DISKS, Fault, Kind, MACHINES, NETWORK, PlannedFault, pick};
 use crate::world::simulate;
@@ -37,16 +37,16 @@ use writer::{Ledger, Writer};
 const BUCKET: &str = "sloppy";
 
 /// The time after healing within which hints must be delivered and replicas must converge.
-const CONVERGED: Duration = Duration::from_secs(240);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The time after which no write from the fault phase can still be in flight.
-const UNDER_WAY_MAX: Duration = Duration::from_secs(40);
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
 
 /// The state shared by all writers. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
-    curtain: Curtain,
-    copies: usize,
+    phase: SharedPhase,
+    replication_factor: usize,
     ledger: Mutex<Ledger>,
     siblings: Mutex<SiblingLedger>,
     operations: Mutex<BTreeMap<&'static str, u64>>,
@@ -54,19 +54,19 @@ struct State {
 }
 
 impl State {
-    fn violate(&self, what: String) {
-        self.violations.lock().push(what);
+    fn record_violation(&self, violation: String) {
+        self.violations.lock().push(violation);
     }
 
-    fn count(&self, word: &'static str) {
-        *self.operations.lock().entry(word).or_default() += 1;
+    fn count(&self, outcome: &'static str) {
+        *self.operations.lock().entry(outcome).or_default() += 1;
     }
 }
 
 /// Generates the plan for `seed`: a two-way network partition, two simultaneous node crashes, or a
 /// random fault mix.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let nodes = pick(seed.of("nodes"), &[5, 5, 5, 6, 7]);
     let mut plan = Plan {
         // `Eventual` is the level that must never reject a write.
@@ -115,33 +115,33 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
+    let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
         keys: (0..plan.keys).filter_map(|n| Key::new(format!("key/{n:02}")).ok()).collect(),
-        curtain: Curtain::default(),
-        copies: usize::from(plan.copies),
+        phase: SharedPhase::default(),
+        replication_factor: usize::from(plan.copies),
         ledger: Mutex::default(),
         siblings: Mutex::default(),
         operations: Mutex::default(),
         violations: Mutex::default(),
     });
-    let cluster = stage::cluster_of(&world, plan, writers(&state))?;
-    if let Err(error) = conduct(&cluster, &state, plan).await {
-        state.violate(format!("I3: {error:#}"));
+    let cluster = phases::create_cluster(&world, plan, writers(&state))?;
+    if let Err(error) = run_phases(&cluster, &state, plan).await {
+        state.record_violation(format!("I3: {error:#}"));
     }
-    let found = Found {
+    let findings = Findings {
         operations: state.operations.lock().clone(),
         violations: state.violations.lock().clone(),
         more_lines: Vec::new(),
     };
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns an object writer and a key-value writer on each node that starts.
-fn writers(state: &Arc<State>) -> Started {
+fn writers(state: &Arc<State>) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.curtain.stage() != Stage::After {
+        if state.phase.stage() != Phase::After {
             let writer = Writer::new(&state, node, sim);
             sim.tasks.spawn("writer", Box::pin(writer.work())).detach();
             let writer = SiblingWriter::new(&state, node, sim);
@@ -150,29 +150,31 @@ fn writers(state: &Arc<State>) -> Started {
     })
 }
 
-async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
-    stage::found(cluster, plan, BUCKET).await?;
-    state.curtain.enter(Stage::Faults);
+async fn run_phases(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
+    phases::bootstrap(cluster, plan, BUCKET).await?;
+    state.phase.enter(Phase::Faults);
     {
-        let suffering = std::pin::pin!(stage::suffer(cluster, plan));
-        let watching = std::pin::pin!(converge::watch_hints(cluster, state, plan));
-        let _ended = select(suffering, watching).await;
+        let faults = std::pin::pin!(phases::inject_faults(cluster, plan));
+        let hint_checks = std::pin::pin!(convergence::watch_hints(cluster, state, plan));
+        let _ended = select(faults, hint_checks).await;
     }
-    state.curtain.enter(Stage::After);
-    stage::heal_all(cluster);
-    stage::end_changes(cluster, plan).await?;
+    state.phase.enter(Phase::After);
+    phases::heal_all(cluster);
+    phases::finish_membership_changes(cluster, plan).await?;
     cluster.all_up(Duration::from_secs(30)).await?;
     // Requests that were in flight when the faults ended may still take effect.
-    cluster.world().time().sleep(UNDER_WAY_MAX).await;
+    cluster.world().time().sleep(IN_FLIGHT_MAX).await;
 
-    converge::all_agree(cluster, state.copies, CONVERGED).await?;
-    converge::newest_stand(cluster, state).await?;
-    siblings::none_is_lost(cluster, state).await?;
+    convergence::wait_for_convergence(cluster, state.replication_factor, CONVERGENCE_TIMEOUT)
+        .await?;
+    convergence::check_newest_writes(cluster, state).await?;
+    siblings::check_no_sibling_lost(cluster, state).await?;
     // The converged state must also survive a restart.
-    stage::restart_all(cluster);
+    phases::restart_all(cluster);
     cluster.all_up(Duration::from_secs(30)).await?;
-    converge::all_agree(cluster, state.copies, CONVERGED).await?;
-    converge::newest_stand(cluster, state).await?;
-    siblings::none_is_lost(cluster, state).await?;
+    convergence::wait_for_convergence(cluster, state.replication_factor, CONVERGENCE_TIMEOUT)
+        .await?;
+    convergence::check_newest_writes(cluster, state).await?;
+    siblings::check_no_sibling_lost(cluster, state).await?;
     super::health::is_not_critical(cluster).await
 }

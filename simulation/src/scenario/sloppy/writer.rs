@@ -11,9 +11,9 @@ use quorate::replication::Outcome;
 use quorate::types::Key;
 
 use super::{BUCKET, State};
-use crate::scenario::objects::body::{End, SimBody, bytes_of, md5_of};
+use crate::scenario::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
-use crate::scenario::stage::Stage;
+use crate::scenario::phases::Phase;
 use crate::world::SimNode;
 
 /// The metadata header that identifies the write that created an object.
@@ -21,26 +21,26 @@ pub(super) const WRITE_HEADER: &str = "x-amz-meta-write";
 
 /// The record of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Written {
+pub(super) struct WriteRecord {
     /// The object length in bytes, or `None` for a delete.
     pub(super) length: Option<usize>,
     /// The timestamp of the write in milliseconds, set when it is acknowledged.
     pub(super) acknowledged: Option<u64>,
     /// Whether the write was reported as definitely failed.
-    pub(super) never: bool,
+    pub(super) failed: bool,
 }
 
 /// All writes by number, starting at 1.
 #[derive(Default)]
 pub(super) struct Ledger {
-    pub(super) writes: BTreeMap<u64, (Key, Written)>,
+    pub(super) writes: BTreeMap<u64, (Key, WriteRecord)>,
 }
 
 impl Ledger {
     fn begin(&mut self, key: &Key, length: Option<usize>) -> WriteId {
         let number = self.writes.len() as u64 + 1;
-        let written = Written { length, acknowledged: None, never: false };
-        self.writes.insert(number, (key.clone(), written));
+        let record = WriteRecord { length, acknowledged: None, failed: false };
+        self.writes.insert(number, (key.clone(), record));
         WriteId(number)
     }
 
@@ -50,19 +50,19 @@ impl Ledger {
         of_key.filter_map(|(number, (_, w))| Some((w.acknowledged?, *number))).max()
     }
 
-    /// Returns a violation if `key` must not be absent. `grave` is the tombstone's timestamp in
+    /// Returns a violation if `key` must not be absent. `tombstone` is the tombstone's timestamp in
     /// milliseconds, or `None` if the tombstone was purged. Writes are ordered by their timestamps
     /// and not by the time at which they were issued.
-    pub(super) fn fault_of_absence(&self, key: &Key, grave: Option<u64>) -> Option<String> {
-        let (stamp, number) = self.newest(key)?;
-        let deletes = |(of, w): &(Key, Written)| of == key && w.length.is_none() && !w.never;
+    pub(super) fn absence_violation(&self, key: &Key, tombstone: Option<u64>) -> Option<String> {
+        let (timestamp, number) = self.newest(key)?;
+        let deletes = |(of, w): &(Key, WriteRecord)| of == key && w.length.is_none() && !w.failed;
         if !self.writes.values().any(deletes) {
             return Some(format!("I2: '{key}' is missing but was never deleted"));
         }
-        let grave = grave.filter(|grave| *grave < stamp)?;
+        let tombstone = tombstone.filter(|tombstone| *tombstone < timestamp)?;
         Some(format!(
-            "I2: '{key}' has a tombstone with timestamp {grave}, but write {number} has the \
-             later timestamp {stamp}"
+            "I2: '{key}' has a tombstone with timestamp {tombstone}, but write {number} has the \
+             later timestamp {timestamp}"
         ))
     }
 }
@@ -89,13 +89,13 @@ impl Writer {
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(30 + self.entropy.below(170))).await;
-            match self.state.curtain.stage() {
-                Stage::Before => continue,
-                Stage::Faults => {}
-                Stage::After => return,
+            match self.state.phase.stage() {
+                Phase::Before => continue,
+                Phase::Faults => {}
+                Phase::After => return,
             }
-            let place = usize::try_from(self.entropy.below(self.state.keys.len() as u64));
-            let key = self.state.keys[place.unwrap_or_default()].clone();
+            let index = usize::try_from(self.entropy.below(self.state.keys.len() as u64));
+            let key = self.state.keys[index.unwrap_or_default()].clone();
             Box::pin(self.write(&key)).await;
         }
     }
@@ -120,7 +120,8 @@ impl Writer {
             Some(length) => {
                 let (clock, entropy) = (Arc::clone(&self.clock), self.entropy.fork("body"));
                 let bytes = bytes_of(write, length);
-                let mut body = SimBody::new(bytes, md5_of(write, 0), End::Whole, clock, entropy);
+                let mut body =
+                    SimBody::new(bytes, md5_of(write, 0), BodyEnd::Complete, clock, entropy);
                 let headers = vec![(WRITE_HEADER.to_owned(), write.0.to_string())];
                 let object = NewObject { headers, ..NewObject::default() };
                 let put = self.node.catalog.put_object(
@@ -134,23 +135,23 @@ impl Writer {
             }
         };
         let mut ledger = self.state.ledger.lock();
-        let Some((_, written)) = ledger.writes.get_mut(&write.0) else { return };
-        let word = match result {
+        let Some((_, record)) = ledger.writes.get_mut(&write.0) else { return };
+        let outcome = match result {
             Ok(modified) => {
-                written.acknowledged = modified;
+                record.acknowledged = modified;
                 "write done"
             }
             Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => "write unknown",
             Err(CatalogError::Internal { reason }) => {
-                self.state.violate(format!("I7: {reason}"));
+                self.state.record_violation(format!("I7: {reason}"));
                 "write failed"
             }
             Err(_) => {
-                written.never = true;
+                record.failed = true;
                 "write not done"
             }
         };
-        self.state.count(word);
+        self.state.count(outcome);
     }
 }
 
@@ -161,16 +162,16 @@ mod tests {
     use super::Ledger;
 
     #[test]
-    fn a_delete_excuses_the_absence_of_no_later_write() {
+    fn delete_does_not_explain_the_loss_of_a_later_write() {
         let key = Key::new("k").unwrap();
         let mut ledger = Ledger::default();
         let put = ledger.begin(&key, Some(1));
         ledger.writes.get_mut(&put.0).unwrap().1.acknowledged = Some(15_000);
-        assert!(ledger.fault_of_absence(&key, None).unwrap().contains("never deleted"));
+        assert!(ledger.absence_violation(&key, None).unwrap().contains("never deleted"));
 
         ledger.begin(&key, None);
-        assert!(ledger.fault_of_absence(&key, Some(2_000)).unwrap().contains("I2"));
-        assert_eq!(ledger.fault_of_absence(&key, Some(15_000)), None);
-        assert_eq!(ledger.fault_of_absence(&key, None), None);
+        assert!(ledger.absence_violation(&key, Some(2_000)).unwrap().contains("I2"));
+        assert_eq!(ledger.absence_violation(&key, Some(15_000)), None);
+        assert_eq!(ledger.absence_violation(&key, None), None);
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use quorate::types::{Key, NodeId};
 
-use super::client::{Client, Seen};
-use super::{BUCKET, LIVELY_AGAIN, State};
+use super::client::{Client, ReadResult};
+use super::{BUCKET, LIVENESS_TIMEOUT, State};
 use crate::cluster::Cluster;
 
 /// The delay between probe attempts.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Creates one client per gateway, in node order.
 async fn clients(
@@ -20,27 +20,29 @@ async fn clients(
     state: &Arc<State>,
     gateways: &[NodeId],
 ) -> anyhow::Result<Vec<Client>> {
-    let nodes = cluster.these_up(gateways, LIVELY_AGAIN).await?;
+    let nodes = cluster.these_up(gateways, LIVENESS_TIMEOUT).await?;
     let pairs = gateways.iter().zip(&nodes);
     Ok(pairs.map(|(gateway, node)| Client::new(state, node, *gateway, "audit")).collect())
 }
 
-/// Waits up to `LIVELY_AGAIN` until each of the gateways serves every kind of request.
-pub(super) async fn is_lively(
+/// Waits up to `LIVENESS_TIMEOUT` until each of the gateways serves every kind of request.
+pub(super) async fn check_liveness(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
     gateways: &[NodeId],
 ) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + LIVELY_AGAIN;
+    let until = time.elapsed() + LIVENESS_TIMEOUT;
     for client in clients(cluster, state, gateways).await? {
         let key = Key::new(format!("probe/{}", client.gateway.short()))?;
         while let Err(error) = client.probe(&key).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{LIVELY_AGAIN:?} after healing, requests via {gateway} still fail: {error}");
+                bail!(
+                    "{LIVENESS_TIMEOUT:?} after healing, requests via {gateway} still fail: {error}"
+                );
             }
-            time.sleep(PAUSE).await;
+            time.sleep(RETRY_DELAY).await;
         }
     }
     Ok(())
@@ -50,7 +52,7 @@ pub(super) async fn is_lively(
 pub(super) async fn read_all(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
-) -> anyhow::Result<Vec<BTreeMap<Key, Seen>>> {
+) -> anyhow::Result<Vec<BTreeMap<Key, ReadResult>>> {
     let gateways = cluster.members();
     let keys = state.history.lock().keys();
     let mut views = Vec::new();
@@ -71,10 +73,10 @@ pub(super) async fn read_all(
 }
 
 /// Reads all keys, checks that all gateways agree, and returns the agreed state.
-pub(super) async fn look(
+pub(super) async fn read_agreed_state(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
-) -> anyhow::Result<BTreeMap<Key, Seen>> {
+) -> anyhow::Result<BTreeMap<Key, ReadResult>> {
     let mut views = read_all(cluster, state).await?.into_iter();
     let first = views.next().context("the cluster has no gateway")?;
     views.for_each(|view| compare(state, &first, &view));
@@ -82,13 +84,17 @@ pub(super) async fn look(
 }
 
 /// Checks that two reads of the same keys returned the same results.
-pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTreeMap<Key, Seen>) {
+pub(super) fn compare(
+    state: &State,
+    first: &BTreeMap<Key, ReadResult>,
+    second: &BTreeMap<Key, ReadResult>,
+) {
     let mut history = state.history.lock();
     for (key, seen) in first {
         let other = second.get(key);
         // Liveness probes write their keys between the two reads.
         if !key.as_bytes().starts_with(b"probe/") && other != Some(seen) {
-            history.violate(
+            history.record_violation(
                 key,
                 &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"),
             );

@@ -18,22 +18,22 @@ use quorate::replication::Outcome;
 use quorate::types::{Key, NodeId};
 use quorate_jepsen::checker::register::{Action, Content};
 
-use super::history::{CallId, Ending, Meaning, Views};
-use super::{BUCKET, Stage, State};
-use crate::scenario::objects::body::{End, SimBody, bytes_of, md5_of};
+use super::history::{CallId, CallOutcome, CallSemantics, RegisterActions};
+use super::{BUCKET, Phase, State};
+use crate::scenario::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
 use crate::trace::{Digest, Event};
 
 /// The maximum duration of an operation. Requests are bounded by design, so exceeding it is a
 /// liveness violation.
-pub(super) const OPERATION_MAX: Duration = Duration::from_secs(90);
+pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The metadata header that identifies the PUT or header update that created an object record.
-const HEAD_HEADER: &str = "x-amz-meta-head";
+const RECORD_HEADER: &str = "x-amz-meta-head";
 
 /// The result of reading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct ReadResult {
     head: Content,
     body: Content,
 }
@@ -48,13 +48,13 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(state: &Arc<State>, node: &Arc<Node>, gateway: NodeId, who: &str) -> Self {
+    pub(super) fn new(state: &Arc<State>, node: &Arc<Node>, gateway: NodeId, label: &str) -> Self {
         Self {
             state: Arc::clone(state),
             node: Arc::clone(node),
             gateway,
             clock: Arc::clone(&node.seams.clock),
-            entropy: node.seams.entropy.fork(who),
+            entropy: node.seams.entropy.fork(label),
         }
     }
 
@@ -62,19 +62,19 @@ impl Client {
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(10 + self.entropy.below(140))).await;
-            match self.state.curtain.stage() {
-                Stage::Before => continue,
-                Stage::Faults => {}
-                Stage::After => return,
+            match self.state.phase.stage() {
+                Phase::Before => continue,
+                Phase::Faults => {}
+                Phase::After => return,
             }
             let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
-            let place = self.entropy.below(self.state.keys.len() as u64);
-            let key = self.state.keys[usize::try_from(place).unwrap_or_default()].clone();
-            let deadline = deadline_in(&*self.clock, OPERATION_MAX);
+            let index = self.entropy.below(self.state.keys.len() as u64);
+            let key = self.state.keys[usize::try_from(index).unwrap_or_default()].clone();
+            let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
-                self.state.history.lock().violate(&key, &what);
+                let description = format!("I8: a request took longer than {OPERATION_TIMEOUT:?}");
+                self.state.history.lock().record_violation(&key, &description);
             }
         }
     }
@@ -84,7 +84,7 @@ impl Client {
             0..14 => drop(self.put(bucket, key, WriteCondition::Always).await),
             14..24 => drop(self.put(bucket, key, WriteCondition::Absent).await),
             24..44 => {
-                if let Some(condition) = self.some_match(bucket, key).await {
+                if let Some(condition) = self.random_precondition(bucket, key).await {
                     drop(self.put(bucket, key, condition).await);
                 }
             }
@@ -92,20 +92,24 @@ impl Client {
             62..70 => drop(self.head(bucket, key).await),
             70..76 => drop(self.delete(bucket, key, WriteCondition::Always).await),
             76..84 => {
-                if let Some(condition) = self.some_match(bucket, key).await {
+                if let Some(condition) = self.random_precondition(bucket, key).await {
                     drop(self.delete(bucket, key, condition).await);
                 }
             }
-            84..92 => drop(self.change(bucket, key).await),
+            84..92 => drop(self.update_headers(bucket, key).await),
             _ => drop(self.list(bucket).await),
         }
     }
 
     /// Picks a precondition. It usually matches the current ETag, but is sometimes stale, negated
     /// or a wildcard.
-    async fn some_match(&self, bucket: &BucketRecord, key: &Key) -> Option<WriteCondition> {
-        let draw = self.entropy.below(16);
-        let etag = match draw {
+    async fn random_precondition(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Option<WriteCondition> {
+        let choice = self.entropy.below(16);
+        let etag = match choice {
             0 => "*".to_owned(),
             1 => {
                 let newest = self.state.history.lock().next_number();
@@ -113,7 +117,7 @@ impl Client {
             }
             _ => self.head(bucket, key).await.ok()??.etag,
         };
-        Some(match draw {
+        Some(match choice {
             2 => WriteCondition::Differs(vec![etag]),
             _ => WriteCondition::Matches(vec![etag]),
         })
@@ -128,11 +132,11 @@ impl Client {
         match self.put(&bucket, key, WriteCondition::Absent).await {
             Err(CatalogError::ConditionFailed) => {}
             Err(error) => return Err(error),
-            Ok(_) => self.state.violate(format!(
+            Ok(_) => self.state.record_violation(format!(
                 "I2: a conditional create of '{key}' succeeded although the key existed"
             )),
         }
-        self.change(&bucket, key).await?;
+        self.update_headers(&bucket, key).await?;
         self.get(&bucket, key).await?;
         self.delete(&bucket, key, same(second)).await?;
         self.put(&bucket, key, WriteCondition::Absent).await?;
@@ -141,46 +145,46 @@ impl Client {
         self.list(&bucket).await
     }
 
-    fn note(&self, kind: &'static str, number: u64, word: &'static str) {
-        *self.state.history.lock().operations.entry(word).or_default() += 1;
+    fn record_operation(&self, kind: &'static str, number: u64, label: &'static str) {
+        *self.state.history.lock().operations.entry(label).or_default() += 1;
         let node = self.gateway;
         let digest = Digest(number);
-        let event = Event { from: node, to: node, kind, number: 0, digest, outcome: word };
+        let event = Event { from: node, to: node, kind, number: 0, digest, outcome: label };
         self.state.trace.record(event);
     }
 
-    fn begin(&self, what: &str, key: &Key, meaning: Meaning) -> CallId {
+    fn begin(&self, description: &str, key: &Key, semantics: CallSemantics) -> CallId {
         let seconds = self.clock.monotonic().0.as_secs_f64();
-        let about = format!("{what} via {} at {seconds:.3} s", self.gateway.short());
-        self.state.history.lock().begin(key, about, meaning)
+        let about = format!("{description} via {} at {seconds:.3} s", self.gateway.short());
+        self.state.history.lock().begin(key, about, semantics)
     }
 
     fn end<T>(&self, kind: &'static str, call: CallId, result: &Result<T, CatalogError>) {
-        let (ending, told) = match result {
-            Ok(_) => (Ending::Done, "done".to_owned()),
-            Err(error) => (ending_of(error), error.to_string()),
+        let (outcome, response) = match result {
+            Ok(_) => (CallOutcome::Done, "done".to_owned()),
+            Err(error) => (outcome_of(error), error.to_string()),
         };
         if let Err(error) = result
-            && self.is_inexcusable(error)
+            && self.is_unexpected(error)
         {
             let via = self.gateway.short();
-            self.state.violate(format!("I9: {kind} via {via}: {error}"));
+            self.state.record_violation(format!("I9: {kind} via {via}: {error}"));
         }
-        self.state.history.lock().end(call, ending, told);
-        self.note(kind, 0, ending.word());
+        self.state.history.lock().end(call, outcome, response);
+        self.record_operation(kind, 0, outcome.label());
     }
 
-    fn is_inexcusable(&self, error: &CatalogError) -> bool {
+    fn is_unexpected(&self, error: &CatalogError) -> bool {
         match error {
             CatalogError::Internal { .. } => true,
             CatalogError::Full { .. } => !self.state.may_be_full,
-            CatalogError::BytesUnavailable { .. } => self.state.curtain.stage() == Stage::After,
+            CatalogError::BytesUnavailable { .. } => self.state.phase.stage() == Phase::After,
             _ => false,
         }
     }
 
     /// Picks a random length. The ranges cover inline, attached and extent storage.
-    fn some_length(&self) -> usize {
+    fn random_length(&self) -> usize {
         let (low, high) = match self.entropy.below(100) {
             0..60 => (0, 512),
             60..85 => (513, 4_096),
@@ -196,34 +200,34 @@ impl Client {
         key: &Key,
         condition: WriteCondition,
     ) -> Result<String, CatalogError> {
-        let (length, number) = (self.some_length(), self.state.history.lock().next_number());
+        let (length, number) = (self.random_length(), self.state.history.lock().next_number());
         let (write, etag) = (WriteId(number), hex_of(md5_of(WriteId(number), 0)));
         self.state.history.lock().body(etag.clone(), number, length);
         // An interrupted body or a mismatched digest must have no effect.
         let end = match self.entropy.below(40) {
-            0 if self.state.curtain.stage() == Stage::Faults => End::Broken,
-            1 if self.state.curtain.stage() == Stage::Faults => End::Refused,
-            _ => End::Whole,
+            0 if self.state.phase.stage() == Phase::Faults => BodyEnd::Disconnected,
+            1 if self.state.phase.stage() == Phase::Faults => BodyEnd::BadDigest,
+            _ => BodyEnd::Complete,
         };
-        let meaning = self.meaning(&condition, Some(number));
-        let call = self.begin(&format!("put {number} if {condition:?}"), key, meaning);
+        let semantics = self.semantics(&condition, Some(number));
+        let call = self.begin(&format!("put {number} if {condition:?}"), key, semantics);
         let (clock, entropy) = (Arc::clone(&self.clock), self.entropy.fork("body"));
         let mut body = SimBody::new(bytes_of(write, length), md5_of(write, 0), end, clock, entropy);
         let catalog = &self.node.catalog;
-        let object = headed(number);
+        let object = object_with_header(number);
         let result = catalog.put_object(bucket, key.clone(), object, condition, &mut body).await;
         self.end("put", call, &result);
-        if result.is_ok() && end == End::Refused {
-            let what = "I2: a PUT with a mismatched digest was acknowledged";
-            self.state.history.lock().violate(key, what);
+        if result.is_ok() && end == BodyEnd::BadDigest {
+            let description = "I2: a PUT with a mismatched digest was acknowledged";
+            self.state.history.lock().record_violation(key, description);
         }
         result.map(|_| etag)
     }
 
     /// Returns the register actions that each outcome implies for a write of `new` under
     /// `condition`.
-    fn meaning(&self, condition: &WriteCondition, new: Content) -> Meaning {
-        let write = Views::both(Action::Write(new));
+    fn semantics(&self, condition: &WriteCondition, new: Content) -> CallSemantics {
+        let write = RegisterActions::both(Action::Write(new));
         let number_of = |etags: &[String]| {
             let history = self.state.history.lock();
             let body = etags.first().and_then(|etag| history.body_of(etag));
@@ -231,43 +235,55 @@ impl Client {
             Some(body.map_or(0, |(number, _)| number))
         };
         match condition {
-            WriteCondition::Absent => Meaning {
-                done: Views::both(Action::Swap(None, new)),
-                missed: Views::both(Action::Unlike(None)),
+            WriteCondition::Absent => CallSemantics {
+                done: RegisterActions::both(Action::Swap(None, new)),
+                precondition_failed: RegisterActions::both(Action::Unlike(None)),
             },
             WriteCondition::Matches(etags) if etags.iter().any(|etag| etag == "*") => {
-                Meaning { done: write, missed: Views::both(Action::Read(None)) }
+                CallSemantics {
+                    done: write,
+                    precondition_failed: RegisterActions::both(Action::Read(None)),
+                }
             }
             WriteCondition::Matches(etags) => {
                 let old = number_of(etags);
-                Meaning {
-                    done: Views { bodies: Some(Action::Swap(old, new)), ..write },
-                    missed: Views { heads: None, bodies: Some(Action::Unlike(old)) },
+                CallSemantics {
+                    done: RegisterActions { bodies: Some(Action::Swap(old, new)), ..write },
+                    precondition_failed: RegisterActions {
+                        records: None,
+                        bodies: Some(Action::Unlike(old)),
+                    },
                 }
             }
             WriteCondition::Differs(etags) => {
                 let old = Some(Action::Read(number_of(etags)));
-                Meaning { done: write, missed: Views { heads: None, bodies: old } }
+                CallSemantics {
+                    done: write,
+                    precondition_failed: RegisterActions { records: None, bodies: old },
+                }
             }
             WriteCondition::Always | WriteCondition::Like(_) | WriteCondition::Same(_) => {
-                Meaning::plain(write)
+                CallSemantics::plain(write)
             }
         }
     }
 
     /// Replaces an object's headers without changing its content.
-    async fn change(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
+    async fn update_headers(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
         let number = self.state.history.lock().next_number();
-        let heads = Some(Action::Write(Some(number)));
-        let meaning = Meaning::plain(Views { heads, bodies: None });
-        let call = self.begin(&format!("change to {number}"), key, meaning);
-        let headers = headed(number).headers;
+        let records = Some(Action::Write(Some(number)));
+        let semantics = CallSemantics::plain(RegisterActions { records, bodies: None });
+        let call = self.begin(&format!("change to {number}"), key, semantics);
+        let headers = object_with_header(number).headers;
         let keep: ObjectSettingsChange = Arc::new(|settings| Ok(settings.clone()));
         let result = self.node.catalog.replace_headers(bucket, key, headers, keep).await;
         if let Ok(receipt) = &result {
             let body = self.state.history.lock().body_of(&receipt.head.etag);
             let bodies = Some(Action::Read(body.map(|(number, _)| number)));
-            self.state.history.lock().means(call, Views { heads, bodies });
+            self.state
+                .history
+                .lock()
+                .set_success_actions(call, RegisterActions { records, bodies });
         }
         self.end("change", call, &result);
         result.map(drop)
@@ -280,8 +296,8 @@ impl Client {
         key: &Key,
         condition: WriteCondition,
     ) -> Result<(), CatalogError> {
-        let meaning = self.meaning(&condition, None);
-        let call = self.begin(&format!("delete if {condition:?}"), key, meaning);
+        let semantics = self.semantics(&condition, None);
+        let call = self.begin(&format!("delete if {condition:?}"), key, semantics);
         let result = self
             .node
             .catalog
@@ -292,12 +308,16 @@ impl Client {
     }
 
     /// Reads an object and verifies its content.
-    pub(super) async fn get(&self, bucket: &BucketRecord, key: &Key) -> Result<Seen, CatalogError> {
-        let call = self.begin("get", key, Meaning::plain(Views::NOTHING));
+    pub(super) async fn get(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<ReadResult, CatalogError> {
+        let call = self.begin("get", key, CallSemantics::plain(RegisterActions::NOTHING));
         let result = self.node.catalog.get_object(bucket, key, None).await;
-        let nothing = Seen { head: None, body: None };
-        let seen = result.as_ref().map_or(nothing, |reader| self.saw(key, &reader.head));
-        self.state.history.lock().means(call, seen.views());
+        let nothing = ReadResult { head: None, body: None };
+        let seen = result.as_ref().map_or(nothing, |reader| self.identify(key, &reader.head));
+        self.state.history.lock().set_success_actions(call, seen.views());
         self.end("get", call, &result);
         let reader = match result {
             Ok(reader) => reader,
@@ -310,18 +330,18 @@ impl Client {
             match piece {
                 Ok(piece) => bytes.extend_from_slice(&piece),
                 Err(error) => {
-                    self.note("get", 0, "bytes broke off");
+                    self.record_operation("get", 0, "bytes broke off");
                     return Err(error);
                 }
             }
         }
         let size = usize::try_from(reader.head.size).unwrap_or_default();
         if seen.body.is_some_and(|body| bytes != bytes_of(WriteId(body), size)) {
-            let what = format!(
+            let description = format!(
                 "I5: a read returned {} bytes that differ from the content of {seen:?}",
                 bytes.len()
             );
-            self.state.history.lock().violate(key, &what);
+            self.state.history.lock().record_violation(key, &description);
         }
         Ok(seen)
     }
@@ -332,11 +352,11 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<Option<ObjectRecord>, CatalogError> {
-        let call = self.begin("head", key, Meaning::plain(Views::NOTHING));
+        let call = self.begin("head", key, CallSemantics::plain(RegisterActions::NOTHING));
         let result = self.node.catalog.head_object(bucket, key, None).await;
         if let Ok((head, _)) = &result {
-            let views = self.saw(key, head).views();
-            self.state.history.lock().means(call, views);
+            let views = self.identify(key, head).views();
+            self.state.history.lock().set_success_actions(call, views);
         }
         self.end("head", call, &result);
         match result {
@@ -347,15 +367,18 @@ impl Client {
     }
 
     /// Identifies the write and the body that an object record belongs to.
-    fn saw(&self, key: &Key, head: &ObjectRecord) -> Seen {
-        let header = head.headers.iter().find(|(name, _)| name == HEAD_HEADER);
+    fn identify(&self, key: &Key, record: &ObjectRecord) -> ReadResult {
+        let header = record.headers.iter().find(|(name, _)| name == RECORD_HEADER);
         let number = header.and_then(|(_, value)| value.parse().ok());
         let mut history = self.state.history.lock();
-        let body = history.body_of(&head.etag);
-        if body.map(|(_, length)| length) != usize::try_from(head.size).ok() || number.is_none() {
-            history.violate(key, &format!("I5: the object record matches no write: {head:?}"));
+        let body = history.body_of(&record.etag);
+        if body.map(|(_, length)| length) != usize::try_from(record.size).ok() || number.is_none() {
+            history.record_violation(
+                key,
+                &format!("I5: the object record matches no write: {record:?}"),
+            );
         }
-        Seen { head: number, body: body.map(|(body, _)| body) }
+        ReadResult { head: number, body: body.map(|(body, _)| body) }
     }
 
     /// Lists the bucket page by page.
@@ -363,29 +386,29 @@ impl Client {
         let max = usize::try_from(1 + self.entropy.below(6)).unwrap_or(1);
         let mut request = ListObjects { max, ..ListObjects::default() };
         loop {
-            let from = self.state.history.lock().line();
+            let from = self.state.history.lock().tick();
             let page = match self.node.catalog.list_objects(bucket, &request).await {
                 Ok(page) => page,
                 Err(error) => {
-                    self.note("list", 0, "not listed");
+                    self.record_operation("list", 0, "not listed");
                     return Err(error);
                 }
             };
-            let span = (from, self.state.history.lock().line());
+            let span = (from, self.state.history.lock().tick());
             let keys = self.state.history.lock().keys();
-            let passed = |key: &&Key| {
+            let in_range = |key: &&Key| {
                 key.as_bytes() > &request.after[..]
                     && page.next.as_ref().is_none_or(|next| key.as_bytes() <= &next[..])
             };
-            for key in keys.iter().filter(passed) {
+            for key in keys.iter().filter(in_range) {
                 let head = page.entries.iter().find_map(|entry| match entry {
                     ListEntry::Object(head) if head.key == *key => Some(head),
                     _ => None,
                 });
-                let seen = head.and_then(|head| self.saw(key, head).head);
+                let seen = head.and_then(|head| self.identify(key, head).head);
                 self.state.history.lock().check_listed(key, seen, span);
             }
-            self.note("list", page.entries.len() as u64, "listed");
+            self.record_operation("list", page.entries.len() as u64, "listed");
             match page.next {
                 Some(next) => request.after = next,
                 None => return Ok(()),
@@ -394,14 +417,17 @@ impl Client {
     }
 }
 
-impl Seen {
-    fn views(self) -> Views {
-        Views { heads: Some(Action::Read(self.head)), bodies: Some(Action::Read(self.body)) }
+impl ReadResult {
+    fn views(self) -> RegisterActions {
+        RegisterActions {
+            records: Some(Action::Read(self.head)),
+            bodies: Some(Action::Read(self.body)),
+        }
     }
 }
 
-fn headed(number: u64) -> NewObject {
-    let headers = vec![(HEAD_HEADER.to_owned(), number.to_string())];
+fn object_with_header(number: u64) -> NewObject {
+    let headers = vec![(RECORD_HEADER.to_owned(), number.to_string())];
     NewObject { headers, ..NewObject::default() }
 }
 
@@ -410,13 +436,13 @@ fn hex_of(md5: [u8; 16]) -> String {
 }
 
 /// Returns the operation outcome that an error implies.
-pub(super) fn ending_of(error: &CatalogError) -> Ending {
+pub(super) fn outcome_of(error: &CatalogError) -> CallOutcome {
     match error {
-        CatalogError::ConditionFailed => Ending::Missed,
-        CatalogError::NoSuchKey => Ending::Absent,
+        CatalogError::ConditionFailed => CallOutcome::PreconditionFailed,
+        CatalogError::NoSuchKey => CallOutcome::Absent,
         CatalogError::Unavailable { outcome: Outcome::Unknown, .. }
         | CatalogError::BytesUnavailable { .. }
-        | CatalogError::Internal { .. } => Ending::Unknown,
-        _ => Ending::Never,
+        | CatalogError::Internal { .. } => CallOutcome::Unknown,
+        _ => CallOutcome::Failed,
     }
 }

@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 
 use quorate::types::Key;
 use quorate_jepsen::checker::register::{Action, Content};
-use quorate_jepsen::checker::search::{Found, Operation, first_without, search};
-use quorate_jepsen::checker::witness::shorten;
+use quorate_jepsen::checker::search::{Operation, SearchOutcome, first_violation, search};
+use quorate_jepsen::checker::witness::minimize;
 
 use crate::coverage::Counts;
 
@@ -22,34 +22,34 @@ const STATES_MAX: usize = 1_000_000;
 const WITNESS_STATES_MAX: usize = 20_000;
 
 /// The maximum number of counterexample lines in a violation message.
-const SHOWN_MAX: usize = 20;
+const WITNESS_LINES_MAX: usize = 20;
 
 /// The actions of one operation on the two registers of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Views {
+pub(super) struct RegisterActions {
     /// The action on the record register.
-    pub(super) heads: Option<Action>,
+    pub(super) records: Option<Action>,
     /// The action on the body register.
     pub(super) bodies: Option<Action>,
 }
 
-impl Views {
+impl RegisterActions {
     /// No action on either register.
-    pub(super) const NOTHING: Self = Self { heads: None, bodies: None };
+    pub(super) const NOTHING: Self = Self { records: None, bodies: None };
 
     /// Applies the same action to both registers.
     pub(super) const fn both(action: Action) -> Self {
-        Self { heads: Some(action), bodies: Some(action) }
+        Self { records: Some(action), bodies: Some(action) }
     }
 
     /// Creates the action for a key-value entry, which has only a body register.
     pub(super) const fn of_value(action: Action) -> Self {
-        Self { heads: None, bodies: Some(action) }
+        Self { records: None, bodies: Some(action) }
     }
 
     fn of(&self, register: Register) -> Option<Action> {
         match register {
-            Register::Heads => self.heads,
+            Register::Records => self.records,
             Register::Bodies => self.bodies,
         }
     }
@@ -57,49 +57,49 @@ impl Views {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Register {
-    Heads,
+    Records,
     Bodies,
 }
 
 /// The actions that an operation implies, depending on its outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Meaning {
+pub(super) struct CallSemantics {
     /// The actions if the operation succeeds.
-    pub(super) done: Views,
+    pub(super) done: RegisterActions,
     /// The actions if the precondition fails.
-    pub(super) missed: Views,
+    pub(super) precondition_failed: RegisterActions,
 }
 
-impl Meaning {
+impl CallSemantics {
     /// Creates the semantics of an operation without a precondition.
-    pub(super) const fn plain(done: Views) -> Self {
-        Self { done, missed: Views::NOTHING }
+    pub(super) const fn plain(done: RegisterActions) -> Self {
+        Self { done, precondition_failed: RegisterActions::NOTHING }
     }
 }
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum CallOutcome {
     /// The operation succeeded.
     Done,
     /// The precondition failed.
-    Missed,
+    PreconditionFailed,
     /// The object did not exist.
     Absent,
     /// The operation definitely had no effect and observed nothing.
-    Never,
+    Failed,
     /// The operation may have taken effect, or may take effect later.
     Unknown,
 }
 
-impl Ending {
+impl CallOutcome {
     /// Returns the label for counters and the trace.
-    pub(super) const fn word(self) -> &'static str {
+    pub(super) const fn label(self) -> &'static str {
         match self {
             Self::Done => "done",
-            Self::Missed => "condition not met",
+            Self::PreconditionFailed => "condition not met",
             Self::Absent => "nothing there",
-            Self::Never => "not done",
+            Self::Failed => "not done",
             Self::Unknown => "unknown",
         }
     }
@@ -114,19 +114,19 @@ struct Call {
     begins: u64,
     /// The completion time, or `u64::MAX` while the operation may still take effect.
     ends: u64,
-    meaning: Meaning,
+    semantics: CallSemantics,
     /// The actions that the operation performed or may have performed.
-    views: Views,
-    about: String,
-    told: String,
+    actions: RegisterActions,
+    description: String,
+    response: String,
 }
 
 impl Call {
     fn operation(&self, register: Register) -> Option<Operation> {
-        let action = self.views.of(register)?;
+        let action = self.actions.of(register)?;
         // A read that never returned a result does not constrain the history.
-        let says = self.ends != u64::MAX || action.written().is_some();
-        says.then_some(Operation { begins: self.begins, ends: self.ends, action })
+        let is_relevant = self.ends != u64::MAX || action.written().is_some();
+        is_relevant.then_some(Operation { begins: self.begins, ends: self.ends, action })
     }
 }
 
@@ -140,7 +140,7 @@ struct Body {
 /// The history of all client operations.
 #[derive(Default)]
 pub(super) struct History {
-    lines: u64,
+    clock: u64,
     numbers: u64,
     calls: Vec<Call>,
     bodies: BTreeMap<String, Body>,
@@ -152,9 +152,9 @@ pub(super) struct History {
 
 impl History {
     /// Advances the logical clock and returns its new value.
-    pub(super) fn line(&mut self) -> u64 {
-        self.lines += 1;
-        self.lines
+    pub(super) fn tick(&mut self) -> u64 {
+        self.clock += 1;
+        self.clock
     }
 
     /// Returns a new unique value number.
@@ -174,43 +174,48 @@ impl History {
     }
 
     /// Records the start of an operation, which may take effect from now on.
-    pub(super) fn begin(&mut self, key: &Key, about: String, meaning: Meaning) -> CallId {
-        let begins = self.line();
+    pub(super) fn begin(
+        &mut self,
+        key: &Key,
+        description: String,
+        semantics: CallSemantics,
+    ) -> CallId {
+        let begins = self.tick();
         self.calls.push(Call {
             key: key.clone(),
             begins,
             ends: u64::MAX,
-            meaning,
-            views: meaning.done,
-            about,
-            told: "no response".to_owned(),
+            semantics,
+            actions: semantics.done,
+            description,
+            response: "no response".to_owned(),
         });
         CallId(self.calls.len() - 1)
     }
 
     /// Sets the success actions of an operation once its response is known.
-    pub(super) fn means(&mut self, call: CallId, done: Views) {
-        self.calls[call.0].meaning.done = done;
+    pub(super) fn set_success_actions(&mut self, call: CallId, done: RegisterActions) {
+        self.calls[call.0].semantics.done = done;
     }
 
     /// Records the outcome of an operation.
-    pub(super) fn end(&mut self, call: CallId, ending: Ending, told: String) {
-        let line = self.line();
+    pub(super) fn end(&mut self, call: CallId, outcome: CallOutcome, response: String) {
+        let tick = self.tick();
         let call = &mut self.calls[call.0];
-        call.told = told;
-        call.views = match ending {
-            Ending::Done => call.meaning.done,
-            Ending::Missed => call.meaning.missed,
-            Ending::Absent => Views::both(Action::Read(None)),
-            Ending::Never => Views::NOTHING,
-            Ending::Unknown => return,
+        call.response = response;
+        call.actions = match outcome {
+            CallOutcome::Done => call.semantics.done,
+            CallOutcome::PreconditionFailed => call.semantics.precondition_failed,
+            CallOutcome::Absent => RegisterActions::both(Action::Read(None)),
+            CallOutcome::Failed => RegisterActions::NOTHING,
+            CallOutcome::Unknown => return,
         };
-        call.ends = line;
+        call.ends = tick;
     }
 
     /// Records a violation for one key.
-    pub(super) fn violate(&mut self, key: &Key, what: &str) {
-        self.violations.push(format!("key '{key}': {what}"));
+    pub(super) fn record_violation(&mut self, key: &Key, violation: &str) {
+        self.violations.push(format!("key '{key}': {violation}"));
     }
 
     /// Returns all keys in the history, in order.
@@ -222,7 +227,7 @@ impl History {
     /// Checks that a listing shows the last write that was acknowledged before the listing started,
     /// or a newer write.
     pub(super) fn check_listed(&mut self, key: &Key, seen: Content, (from, to): (u64, u64)) {
-        let wrote = |call: &Call| call.views.heads.and_then(Action::written);
+        let wrote = |call: &Call| call.actions.records.and_then(Action::written);
         let calls: Vec<&Call> = self.calls.iter().filter(|call| call.key == *key).collect();
         let superseded = |ends: u64| {
             let newer =
@@ -242,31 +247,31 @@ impl History {
         }
         let newer = newer.into_iter().flatten().next_back();
         let newer = newer.unwrap_or_else(|| "no operation wrote that value".to_owned());
-        self.violate(
+        self.record_violation(
             key,
             &format!("I2: a listing from logical time {from} to {to} shows {seen:?}; {newer}"),
         );
     }
 
     /// Checks that the history of each key is linearizable.
-    pub(super) fn check_order(&mut self) {
-        self.check_order_within(STATES_MAX);
+    pub(super) fn check_linearizable(&mut self) {
+        self.check_linearizable_within(STATES_MAX);
     }
 
-    fn check_order_within(&mut self, states_max: usize) {
+    fn check_linearizable_within(&mut self, states_max: usize) {
         for key in self.keys() {
-            for register in [Register::Heads, Register::Bodies] {
-                let (found, word) = self.explain(&key, register, states_max);
-                *self.operations.entry(word).or_default() += 1;
-                if let Some(what) = found {
-                    self.violate(&key, &what);
+            for register in [Register::Records, Register::Bodies] {
+                let (found, label) = self.check_register(&key, register, states_max);
+                *self.operations.entry(label).or_default() += 1;
+                if let Some(violation) = found {
+                    self.record_violation(&key, &violation);
                 }
             }
         }
     }
 
     /// Checks one register. Returns the violation, if any, and a label for the counters.
-    fn explain(
+    fn check_register(
         &self,
         key: &Key,
         register: Register,
@@ -276,31 +281,33 @@ impl History {
         let (calls, operations): (Vec<&Call>, Vec<Operation>) =
             of_key.filter_map(|call| Some((call, call.operation(register)?))).unzip();
         match search(&operations, states_max).found {
-            Found::Order => return (None, "linearizable"),
+            SearchOutcome::Order => return (None, "linearizable"),
             // An inconclusive search fails the run.
-            Found::Unknown => {
+            SearchOutcome::Unknown => {
                 let count = operations.len();
-                let what = format!(
+                let violation = format!(
                     "I2: linearizability of {count} operations on the {register:?} register is \
                      not decided after {states_max} states; raise the limit or shorten the run"
                 );
-                return (Some(what), "linearizability not decided");
+                return (Some(violation), "linearizability not decided");
             }
-            Found::None => {}
+            SearchOutcome::None => {}
         }
-        let line = first_without(&operations, states_max);
-        let kept = shorten(&operations, line, WITNESS_STATES_MAX);
-        let mut what = format!(
+        let tick = first_violation(&operations, states_max);
+        let witness = minimize(&operations, tick, WITNESS_STATES_MAX);
+        let mut violation = format!(
             "I2: the history of the {register:?} register is not linearizable up to logical \
-                 time {line}"
+                 time {tick}"
         );
         // Failed preconditions prevent the removal of any write from the counterexample, so only
         // its last operations are shown.
-        for (place, operation) in kept.iter().skip(kept.len().saturating_sub(SHOWN_MAX)) {
-            let (call, action) = (calls[*place].describe(), operation.action);
-            let _infallible = write!(what, "\n      {action:?}: {call}");
+        for (index, operation) in
+            witness.iter().skip(witness.len().saturating_sub(WITNESS_LINES_MAX))
+        {
+            let (call, action) = (calls[*index].describe(), operation.action);
+            let _infallible = write!(violation, "\n      {action:?}: {call}");
         }
-        (Some(what), "not linearizable")
+        (Some(violation), "not linearizable")
     }
 
     /// Formats the operations of a key.
@@ -313,7 +320,7 @@ impl History {
 impl Call {
     fn describe(&self) -> String {
         let ends = if self.ends == u64::MAX { "...".to_owned() } else { self.ends.to_string() };
-        format!("{}..{ends} {}: {}", self.begins, self.about, self.told)
+        format!("{}..{ends} {}: {}", self.begins, self.description, self.response)
     }
 }
 
@@ -322,69 +329,72 @@ mod tests {
     use quorate::types::Key;
     use quorate_jepsen::checker::register::Action;
 
-    use super::{Ending, History, Meaning, Views};
+    use super::{CallOutcome, CallSemantics, History, RegisterActions};
 
     fn key() -> Key {
         Key::new("k").unwrap()
     }
 
-    fn call(history: &mut History, done: Views, ending: Ending) {
-        let id = history.begin(&key(), String::new(), Meaning { done, missed: done });
-        history.end(id, ending, String::new());
+    fn call(history: &mut History, done: RegisterActions, outcome: CallOutcome) {
+        let id =
+            history.begin(&key(), String::new(), CallSemantics { done, precondition_failed: done });
+        history.end(id, outcome, String::new());
     }
 
-    fn put(number: u64) -> Views {
-        Views::both(Action::Write(Some(number)))
+    fn put(number: u64) -> RegisterActions {
+        RegisterActions::both(Action::Write(Some(number)))
     }
 
     #[test]
-    fn a_change_of_headers_that_brings_an_old_body_back_is_found() {
+    fn detects_header_update_that_restores_an_old_body() {
         let mut history = History::default();
-        call(&mut history, put(1), Ending::Done);
-        call(&mut history, put(2), Ending::Done);
-        let change =
-            Views { heads: Some(Action::Write(Some(3))), bodies: Some(Action::Read(Some(1))) };
-        call(&mut history, change, Ending::Done);
+        call(&mut history, put(1), CallOutcome::Done);
+        call(&mut history, put(2), CallOutcome::Done);
+        let change = RegisterActions {
+            records: Some(Action::Write(Some(3))),
+            bodies: Some(Action::Read(Some(1))),
+        };
+        call(&mut history, change, CallOutcome::Done);
 
-        history.check_order();
+        history.check_linearizable();
 
         assert_eq!(history.violations.len(), 1, "{:?}", history.violations);
         assert!(history.violations[0].contains("Bodies"), "{:?}", history.violations);
     }
 
     #[test]
-    fn a_write_of_unknown_outcome_may_show_at_any_time_and_one_that_never_was_may_not() {
-        for (ending, violations) in [(Ending::Unknown, 0), (Ending::Never, 2)] {
+    fn uncertain_write_may_appear_later_but_failed_write_may_not() {
+        for (outcome, violations) in [(CallOutcome::Unknown, 0), (CallOutcome::Failed, 2)] {
             let mut history = History::default();
-            call(&mut history, put(1), ending);
-            call(&mut history, put(2), Ending::Done);
-            call(&mut history, Views::both(Action::Read(Some(2))), Ending::Done);
-            call(&mut history, Views::both(Action::Read(Some(1))), Ending::Done);
+            call(&mut history, put(1), outcome);
+            call(&mut history, put(2), CallOutcome::Done);
+            call(&mut history, RegisterActions::both(Action::Read(Some(2))), CallOutcome::Done);
+            call(&mut history, RegisterActions::both(Action::Read(Some(1))), CallOutcome::Done);
 
-            history.check_order();
+            history.check_linearizable();
 
             assert_eq!(history.violations.len(), violations, "{:?}", history.violations);
         }
     }
 
     #[test]
-    fn a_search_that_comes_to_no_end_is_no_success() {
+    fn inconclusive_search_is_a_violation() {
         let mut history = History::default();
-        call(&mut history, put(1), Ending::Done);
+        call(&mut history, put(1), CallOutcome::Done);
 
-        history.check_order_within(0);
+        history.check_linearizable_within(0);
 
         assert_eq!(history.violations.len(), 2, "{:?}", history.violations);
         assert!(history.violations[0].contains("not decided"), "{:?}", history.violations);
     }
 
     #[test]
-    fn a_listing_may_not_lack_what_was_acknowledged_before_it_began() {
+    fn listing_must_include_previously_acknowledged_writes() {
         let mut history = History::default();
-        call(&mut history, put(1), Ending::Done);
-        call(&mut history, put(2), Ending::Done);
-        let from = history.line();
-        let to = history.line();
+        call(&mut history, put(1), CallOutcome::Done);
+        call(&mut history, put(2), CallOutcome::Done);
+        let from = history.tick();
+        let to = history.tick();
 
         history.check_listed(&key(), Some(2), (from, to));
         assert_eq!(history.violations.len(), 0, "{:?}", history.violations);

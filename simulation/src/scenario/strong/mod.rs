@@ -22,12 +22,12 @@ use quorate::env::Tasks;
 use quorate::replication::Level;
 use quorate::types::Key;
 
-use super::sloppy::converge::all_agree;
-use super::stage::{self, Curtain, Found, Stage};
+use super::phases::{self, Findings, Phase, SharedPhase};
+use super::sloppy::convergence::wait_for_convergence;
 use super::{Plan, Report, RunOptions};
-use crate::cluster::{Cluster, Started};
+use crate::cluster::{Cluster, StartCallback};
 use crate::entropy::Seed;
-use crate::faults::{CLOCKS, DISKS, Kind, MACHINES, NETWORK, RUIN, pick};
+use crate::faults::{CLOCKS, DESTRUCTIVE, DISKS, Kind, MACHINES, NETWORK, pick};
 use crate::trace::Trace;
 use crate::world::simulate;
 
@@ -38,18 +38,18 @@ use history::History;
 const BUCKET: &str = "strong";
 
 /// The time after healing within which every request must succeed.
-const LIVELY_AGAIN: Duration = Duration::from_secs(30);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time after healing within which all replicas must converge.
-const CONVERGED: Duration = Duration::from_secs(240);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The factor that scales clock jumps to minutes in some runs. Clock skew must never break the
 /// strong level.
-const MINUTES: i64 = 30;
+const CLOCK_JUMP_FACTOR: i64 = 30;
 
 /// Generates the plan for `seed`.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
     let nodes = pick(seed.of("nodes"), &[3, 3, 3, 4, 5, 5, 7]);
     let mut plan = Plan {
         level: Level::Strong,
@@ -57,10 +57,10 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
         keys: u8::try_from(seed.of("keys").between(1, 4)).unwrap_or(1),
         ..Plan::sized(seed, nodes)
     };
-    plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN, CLOCKS]);
+    plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, DESTRUCTIVE, CLOCKS]);
     if seed.of("clocks").happens(500) {
         let jumps = plan.faults.iter_mut().filter(|planned| planned.fault.kind == Kind::ClockJump);
-        jumps.for_each(|planned| planned.fault.amount *= MINUTES);
+        jumps.for_each(|planned| planned.fault.amount *= CLOCK_JUMP_FACTOR);
     }
     plan
 }
@@ -68,7 +68,7 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
 /// The state shared by all clients. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
-    curtain: Curtain,
+    phase: SharedPhase,
     trace: Arc<Trace>,
     /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
@@ -76,8 +76,8 @@ struct State {
 }
 
 impl State {
-    fn violate(&self, what: String) {
-        self.history.lock().violations.push(what);
+    fn record_violation(&self, violation: String) {
+        self.history.lock().violations.push(violation);
     }
 }
 
@@ -91,35 +91,35 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
+    let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
         keys: plan.key_names(),
-        curtain: Curtain::default(),
+        phase: SharedPhase::default(),
         trace: Arc::clone(world.trace()),
         may_be_full: plan.strikes(&[Kind::DiskFull]),
         history: Mutex::default(),
     });
-    let cluster = stage::cluster_of(&world, plan, clients(&state, plan.clients))?;
-    if let Err(error) = conduct(&cluster, &state, seed, plan).await {
-        state.violate(format!("I8: {error:#}"));
+    let cluster = phases::create_cluster(&world, plan, clients(&state, plan.clients))?;
+    if let Err(error) = run_phases(&cluster, &state, seed, plan).await {
+        state.record_violation(format!("I8: {error:#}"));
     }
     let mut history = state.history.lock();
-    history.check_order();
+    history.check_linearizable();
     let keys = history.keys();
-    let found = Found {
+    let findings = Findings {
         operations: history.operations.clone(),
         violations: std::mem::take(&mut history.violations),
         more_lines: keys.iter().map(|key| format!("{key}\n{}", history.describe(key))).collect(),
     };
     drop(history);
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns clients on each node that starts.
-fn clients(state: &Arc<State>, count: u8) -> Started {
+fn clients(state: &Arc<State>, count: u8) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.curtain.stage() == Stage::After {
+        if state.phase.stage() == Phase::After {
             return;
         }
         for _ in 0..count {
@@ -129,37 +129,37 @@ fn clients(state: &Arc<State>, count: u8) -> Started {
     })
 }
 
-async fn conduct(
+async fn run_phases(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
     seed: Seed,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    stage::found(cluster, plan, BUCKET).await?;
-    state.curtain.enter(Stage::Faults);
-    stage::suffer(cluster, plan).await;
-    state.curtain.enter(Stage::After);
-    stage::end_changes(cluster, plan).await?;
+    phases::bootstrap(cluster, plan, BUCKET).await?;
+    state.phase.enter(Phase::Faults);
+    phases::inject_faults(cluster, plan).await;
+    state.phase.enter(Phase::After);
+    phases::finish_membership_changes(cluster, plan).await?;
 
     // A wiped machine cannot vote until it is rebuilt, and a machine with a corrupt row cannot vote
     // on that key. In both cases all other replicas are needed, so the core phase is skipped.
-    if !plan.strikes(RUIN) {
-        let core = stage::heal_core(cluster, seed, plan);
-        audit::is_lively(cluster, state, &core).await?;
+    if !plan.strikes(DESTRUCTIVE) {
+        let core = phases::heal_core(cluster, seed, plan);
+        audit::check_liveness(cluster, state, &core).await?;
     }
-    stage::heal_all(cluster);
+    phases::heal_all(cluster);
     let nodes = cluster.members();
-    audit::is_lively(cluster, state, &nodes).await?;
+    audit::check_liveness(cluster, state, &nodes).await?;
     // Waits for operations that clients left in flight.
     cluster.world().time().sleep(plan.answer() * 8).await;
     // Reads complete unfinished Paxos rounds, and anti-entropy spreads the results to all replicas.
     audit::read_all(cluster, state).await?;
-    all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
-    let before = audit::look(cluster, state).await?;
-    stage::restart_all(cluster);
-    audit::is_lively(cluster, state, &nodes).await?;
-    let after = audit::look(cluster, state).await?;
+    wait_for_convergence(cluster, usize::from(plan.copies), CONVERGENCE_TIMEOUT).await?;
+    let before = audit::read_agreed_state(cluster, state).await?;
+    phases::restart_all(cluster);
+    audit::check_liveness(cluster, state, &nodes).await?;
+    let after = audit::read_agreed_state(cluster, state).await?;
     audit::compare(state, &before, &after);
-    all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
+    wait_for_convergence(cluster, usize::from(plan.copies), CONVERGENCE_TIMEOUT).await?;
     super::health::is_not_critical(cluster).await
 }

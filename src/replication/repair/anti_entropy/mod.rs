@@ -68,5 +68,5 @@ pub use service::{Repair, RepairSettings, ReplicationFactorRange};
 pub use verification::{Verification, VerificationState};
 
 #[cfg(test)]
-#[path = "../../../../tests/fuzz/antientropy.rs"]
+#[path = "../../../../tests/fuzz/anti_entropy.rs"]
 mod fuzz;

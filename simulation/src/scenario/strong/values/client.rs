@@ -17,19 +17,19 @@ use quorate::replication::Level;
 use quorate::types::{Key, NodeId};
 use quorate_jepsen::checker::register::{Action, Content};
 
-use super::versions::Listed;
+use super::versions::ListedVersion;
 use super::{BUCKET, State};
-use crate::scenario::objects::body::{End, SimBody, bytes_of, md5_of};
+use crate::scenario::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
-use crate::scenario::stage::Stage;
-use crate::scenario::strong::client::{OPERATION_MAX, ending_of};
-use crate::scenario::strong::history::{Ending, Meaning, Views};
+use crate::scenario::phases::Phase;
+use crate::scenario::strong::client::{OPERATION_TIMEOUT, outcome_of};
+use crate::scenario::strong::history::{CallOutcome, CallSemantics, RegisterActions};
 
 /// The metadata header that identifies the PUT that created a version.
 const PUT_HEADER: &str = "x-amz-meta-put";
 
 /// The number of versions per listing page. It is small so that most listings have several pages.
-const PAGE: usize = 5;
+const PAGE_SIZE: usize = 5;
 
 /// A client that runs on a gateway node.
 pub(super) struct Client {
@@ -41,13 +41,13 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(state: &Arc<State>, node: &Arc<Node>, who: &str) -> Self {
+    pub(super) fn new(state: &Arc<State>, node: &Arc<Node>, label: &str) -> Self {
         Self {
             state: Arc::clone(state),
             node: Arc::clone(node),
             gateway: node.coordinator.site().node,
             clock: Arc::clone(&node.seams.clock),
-            entropy: node.seams.entropy.fork(who),
+            entropy: node.seams.entropy.fork(label),
         }
     }
 
@@ -55,19 +55,19 @@ impl Client {
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(10 + self.entropy.below(140))).await;
-            match self.state.curtain.stage() {
-                Stage::Before => continue,
-                Stage::Faults => {}
-                Stage::After => return,
+            match self.state.phase.stage() {
+                Phase::Before => continue,
+                Phase::Faults => {}
+                Phase::After => return,
             }
             let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
-            let place = self.entropy.below(self.state.keys.len() as u64);
-            let key = self.state.keys[usize::try_from(place).unwrap_or_default()].clone();
-            let deadline = deadline_in(&*self.clock, OPERATION_MAX);
+            let index = self.entropy.below(self.state.keys.len() as u64);
+            let key = self.state.keys[usize::try_from(index).unwrap_or_default()].clone();
+            let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                self.state.violate(format!(
-                    "I8: a request for '{key}' took longer than {OPERATION_MAX:?}"
+                self.state.record_violation(format!(
+                    "I8: a request for '{key}' took longer than {OPERATION_TIMEOUT:?}"
                 ));
             }
         }
@@ -104,11 +104,11 @@ impl Client {
         for key in &self.state.keys {
             self.read(&bucket, key).await?;
             let listed = self.list(&bucket, key).await?;
-            let mut faults = self.state.versions.lock().faults(key, &listed);
+            let mut violations = self.state.versions.lock().violations(key, &listed);
             for one in &listed {
                 let number = self.read_version(&bucket, key, Some(one.id)).await?;
                 if number != Some(one.number) {
-                    faults.push(format!(
+                    violations.push(format!(
                         "I2: '{key}' lists {one:?}, but reading that version returns {number:?}"
                     ));
                 }
@@ -116,13 +116,15 @@ impl Client {
             let current = self.read_version(&bucket, key, None).await?;
             let newest = listed.first().map(|newest| newest.number);
             if current != newest {
-                faults.push(format!(
+                violations.push(format!(
                     "I2: the current version of '{key}' is {current:?}, but the newest listed \
                      version is {newest:?}"
                 ));
             }
             let via = self.gateway.short();
-            faults.iter().for_each(|fault| self.state.violate(format!("{fault} (via {via})")));
+            violations.iter().for_each(|violation| {
+                self.state.record_violation(format!("{violation} (via {via})"))
+            });
         }
         Ok(())
     }
@@ -149,15 +151,19 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<(Content, KvBase), CatalogError> {
-        let about = self.about("read");
-        let call = self.state.values.lock().begin(key, about, Meaning::plain(Views::NOTHING));
+        let describe = self.describe("read");
+        let call = self.state.values.lock().begin(
+            key,
+            describe,
+            CallSemantics::plain(RegisterActions::NOTHING),
+        );
         let result = self.node.catalog.kv().get(bucket, key, Level::Strong).await;
         if let Ok(read) = &result {
-            let saw = Views::of_value(Action::Read(number_of(read)));
-            self.state.values.lock().means(call, saw);
+            let observed = RegisterActions::of_value(Action::Read(number_of(read)));
+            self.state.values.lock().set_success_actions(call, observed);
         }
-        let (ending, told) = self.judge("read", &result);
-        self.state.values.lock().end(call, ending, told);
+        let (outcome, response) = self.classify("read", &result);
+        self.state.values.lock().end(call, outcome, response);
         let read = result?;
         let number = number_of(&read);
         Ok((number, read.context.map_or(KvBase::Nothing, KvBase::Seen)))
@@ -173,20 +179,21 @@ impl Client {
         new: Content,
     ) -> Result<(), CatalogError> {
         let (done, missed) = match base {
-            KvBase::Anything => (Action::Write(new), Views::NOTHING),
+            KvBase::Anything => (Action::Write(new), RegisterActions::NOTHING),
             KvBase::Seen(_) | KvBase::Nothing => {
-                (Action::Swap(seen, new), Views::of_value(Action::Unlike(seen)))
+                (Action::Swap(seen, new), RegisterActions::of_value(Action::Unlike(seen)))
             }
         };
-        let meaning = Meaning { done: Views::of_value(done), missed };
-        let call = self.state.values.lock().begin(key, self.about("write"), meaning);
-        let (catalog, asked) = (&self.node.catalog, (Level::Strong, base));
+        let semantics =
+            CallSemantics { done: RegisterActions::of_value(done), precondition_failed: missed };
+        let call = self.state.values.lock().begin(key, self.describe("write"), semantics);
+        let (catalog, options) = (&self.node.catalog, (Level::Strong, base));
         let result = match new {
-            Some(new) => catalog.kv().put(bucket, key, asked, Bytes::from(new.to_string())).await,
-            None => catalog.kv().delete(bucket, key, asked).await,
+            Some(new) => catalog.kv().put(bucket, key, options, Bytes::from(new.to_string())).await,
+            None => catalog.kv().delete(bucket, key, options).await,
         };
-        let (ending, told) = self.judge("write", &result);
-        self.state.values.lock().end(call, ending, told);
+        let (outcome, response) = self.classify("write", &result);
+        self.state.values.lock().end(call, outcome, response);
         result.map(drop)
     }
 
@@ -197,7 +204,7 @@ impl Client {
         let write = WriteId(number);
         let (clock, entropy) = (Arc::clone(&self.clock), self.entropy.fork("body"));
         let bytes = bytes_of(write, length);
-        let mut body = SimBody::new(bytes, md5_of(write, 0), End::Whole, clock, entropy);
+        let mut body = SimBody::new(bytes, md5_of(write, 0), BodyEnd::Complete, clock, entropy);
         let headers = vec![(PUT_HEADER.to_owned(), number.to_string())];
         let object = NewObject { headers, ..NewObject::default() };
         let result = self
@@ -205,28 +212,32 @@ impl Client {
             .catalog
             .put_object(bucket, key.clone(), object, WriteCondition::Always, &mut body)
             .await;
-        let (ending, _) = self.judge("put", &result);
+        let (outcome, _) = self.classify("put", &result);
         let id = result.as_ref().ok().and_then(|receipt| receipt.head.version);
-        self.state.versions.lock().end(number, ending, id);
+        self.state.versions.lock().end(number, outcome, id);
         result.map(drop)
     }
 
     /// Permanently deletes a random version.
     async fn delete(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
-        let draw = self.entropy.next_u64();
-        let chosen = self.state.versions.lock().begin_deletion(key, draw);
+        let random = self.entropy.next_u64();
+        let chosen = self.state.versions.lock().begin_deletion(key, random);
         let Some((number, id)) = chosen else { return Ok(()) };
         let deletion = DeletionRequest { version: Some(id), ..DeletionRequest::default() };
         let result = self.node.catalog.delete_object(bucket, key, deletion).await;
-        let (ending, _) = self.judge("delete", &result);
-        self.state.versions.lock().end_deletion(number, ending);
+        let (outcome, _) = self.classify("delete", &result);
+        self.state.versions.lock().end_deletion(number, outcome);
         result.map(drop)
     }
 
     /// Lists all versions of a key, newest first.
-    async fn list(&self, bucket: &BucketRecord, key: &Key) -> Result<Vec<Listed>, CatalogError> {
+    async fn list(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Vec<ListedVersion>, CatalogError> {
         let prefix = key.to_bytes();
-        let mut request = ListVersions { prefix, max: PAGE, ..ListVersions::default() };
+        let mut request = ListVersions { prefix, max: PAGE_SIZE, ..ListVersions::default() };
         let mut listed = Vec::new();
         loop {
             let page = self.node.catalog.list_versions(bucket, &request).await?;
@@ -235,7 +246,7 @@ impl Client {
                 // The prefix can also match other keys.
                 if version.head.key == *key {
                     let (id, is_latest) = (version.id, version.is_latest);
-                    listed.push(Listed { number: put_of(&version.head), id, is_latest });
+                    listed.push(ListedVersion { number: put_of(&version.head), id, is_latest });
                 }
             }
             match page.next {
@@ -267,33 +278,35 @@ impl Client {
         let number = put_of(&reader.head);
         let length = usize::try_from(reader.head.size).unwrap_or_default();
         if bytes != bytes_of(WriteId(number), length) {
-            self.state.violate(format!("I5: the content of '{key}' differs from PUT {number}"));
+            self.state
+                .record_violation(format!("I5: the content of '{key}' differs from PUT {number}"));
         }
         Ok(Some(number))
     }
 
-    fn about(&self, what: &str) -> String {
+    fn describe(&self, operation: &str) -> String {
         let seconds = self.clock.monotonic().0.as_secs_f64();
-        format!("{what} via {} at {seconds:.3} s", self.gateway.short())
+        format!("{operation} via {} at {seconds:.3} s", self.gateway.short())
     }
 
     /// Classifies a result and returns the outcome with its description. Records a violation for an
     /// unexpected error.
-    fn judge<T>(&self, kind: &str, result: &Result<T, CatalogError>) -> (Ending, String) {
-        let (ending, told) = match result {
-            Ok(_) => (Ending::Done, "done".to_owned()),
-            Err(error) => (ending_of(error), error.to_string()),
+    fn classify<T>(&self, kind: &str, result: &Result<T, CatalogError>) -> (CallOutcome, String) {
+        let (outcome, response) = match result {
+            Ok(_) => (CallOutcome::Done, "done".to_owned()),
+            Err(error) => (outcome_of(error), error.to_string()),
         };
-        let is_excusable = match result {
+        let is_expected = match result {
             Err(CatalogError::Internal { .. }) => false,
             Err(CatalogError::Full { .. }) => self.state.may_be_full,
             _ => true,
         };
-        if !is_excusable {
-            self.state.violate(format!("I9: {kind} via {}: {told}", self.gateway.short()));
+        if !is_expected {
+            self.state
+                .record_violation(format!("I9: {kind} via {}: {response}", self.gateway.short()));
         }
-        *self.state.values.lock().operations.entry(ending.word()).or_default() += 1;
-        (ending, told)
+        *self.state.values.lock().operations.entry(outcome.label()).or_default() += 1;
+        (outcome, response)
     }
 }
 
@@ -308,7 +321,7 @@ fn number_of(read: &KvRead) -> Content {
 }
 
 /// Returns the number of the PUT that created a version, or 0 if it is unrecognized.
-fn put_of(head: &ObjectRecord) -> u64 {
-    let header = head.headers.iter().find(|(name, _)| name == PUT_HEADER);
+fn put_of(record: &ObjectRecord) -> u64 {
+    let header = record.headers.iter().find(|(name, _)| name == PUT_HEADER);
     header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)
 }

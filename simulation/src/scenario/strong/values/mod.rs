@@ -21,12 +21,12 @@ use quorate::registry::settings::{BucketSettings, KvMode};
 use quorate::types::Key;
 
 use super::history::History;
-use super::{CONVERGED, LIVELY_AGAIN};
-use crate::cluster::{Cluster, Started};
+use super::{CONVERGENCE_TIMEOUT, LIVENESS_TIMEOUT};
+use crate::cluster::{Cluster, StartCallback};
 use crate::entropy::Seed;
 use crate::faults::Kind;
-use crate::scenario::sloppy::converge::all_agree;
-use crate::scenario::stage::{self, Curtain, Found, Stage};
+use crate::scenario::phases::{self, Findings, Phase, SharedPhase};
+use crate::scenario::sloppy::convergence::wait_for_convergence;
 use crate::scenario::{Plan, Report, RunOptions};
 use crate::world::simulate;
 
@@ -38,20 +38,20 @@ const BUCKET: &str = "values";
 
 /// The maximum interval between repair rounds, in seconds. No read touches the version row that an
 /// interrupted overwrite leaves, so only anti-entropy copies that row to all replicas.
-const INTERVAL_MAX: u64 = 20;
+const REPAIR_INTERVAL_SECONDS_MAX: u64 = 20;
 
 /// Generates the plan for `seed`. It is a `strong` plan with frequent repair.
 #[must_use]
-pub fn draw(seed: Seed, span: Duration) -> Plan {
-    let plan = super::draw(seed.of("values"), span);
-    let interval_seconds = plan.interval_seconds.min(INTERVAL_MAX);
+pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
+    let plan = super::generate_plan(seed.of("values"), span);
+    let interval_seconds = plan.interval_seconds.min(REPAIR_INTERVAL_SECONDS_MAX);
     Plan { interval_seconds, partitions: 8, ..plan }
 }
 
 /// The state shared by all clients. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
-    curtain: Curtain,
+    phase: SharedPhase,
     /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
     /// The history of key-value operations.
@@ -60,8 +60,8 @@ struct State {
 }
 
 impl State {
-    fn violate(&self, what: String) {
-        self.values.lock().violations.push(what);
+    fn record_violation(&self, violation: String) {
+        self.values.lock().violations.push(violation);
     }
 }
 
@@ -75,35 +75,35 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 }
 
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-    let world = stage::world_of(seed, plan, options);
+    let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
         keys: plan.key_names(),
-        curtain: Curtain::default(),
+        phase: SharedPhase::default(),
         may_be_full: plan.strikes(&[Kind::DiskFull]),
         values: Mutex::default(),
         versions: Mutex::default(),
     });
-    let cluster = stage::cluster_of(&world, plan, clients(&state, plan.clients))?;
-    if let Err(error) = conduct(&cluster, &state, plan).await {
-        state.violate(format!("I8: {error:#}"));
+    let cluster = phases::create_cluster(&world, plan, clients(&state, plan.clients))?;
+    if let Err(error) = run_phases(&cluster, &state, plan).await {
+        state.record_violation(format!("I8: {error:#}"));
     }
     let mut values = state.values.lock();
-    values.check_order();
+    values.check_linearizable();
     let keys = values.keys();
-    let found = Found {
+    let findings = Findings {
         operations: values.operations.clone(),
         violations: std::mem::take(&mut values.violations),
         more_lines: keys.iter().map(|key| format!("{key}\n{}", values.describe(key))).collect(),
     };
     drop(values);
-    Ok(stage::report(seed, &cluster, found))
+    Ok(phases::report(seed, &cluster, findings))
 }
 
 /// Returns a callback that spawns clients on each node that starts.
-fn clients(state: &Arc<State>, count: u8) -> Started {
+fn clients(state: &Arc<State>, count: u8) -> StartCallback {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
-        if state.curtain.stage() == Stage::After {
+        if state.phase.stage() == Phase::After {
             return;
         }
         for _ in 0..count {
@@ -113,48 +113,50 @@ fn clients(state: &Arc<State>, count: u8) -> Started {
     })
 }
 
-async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
+async fn run_phases(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
     let settings = BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() };
-    stage::found_with(cluster, plan, BUCKET, settings).await?;
-    keep_versions(cluster).await?;
-    state.curtain.enter(Stage::Faults);
-    stage::suffer(cluster, plan).await;
-    state.curtain.enter(Stage::After);
-    stage::heal_all(cluster);
-    stage::end_changes(cluster, plan).await?;
-    look(cluster, state, plan).await?;
-    stage::restart_all(cluster);
-    look(cluster, state, plan).await
+    phases::bootstrap_with(cluster, plan, BUCKET, settings).await?;
+    enable_versioning(cluster).await?;
+    state.phase.enter(Phase::Faults);
+    phases::inject_faults(cluster, plan).await;
+    state.phase.enter(Phase::After);
+    phases::heal_all(cluster);
+    phases::finish_membership_changes(cluster, plan).await?;
+    audit(cluster, state, plan).await?;
+    phases::restart_all(cluster);
+    audit(cluster, state, plan).await
 }
 
 /// Enables versioning on the bucket.
-async fn keep_versions(cluster: &Arc<Cluster>) -> anyhow::Result<()> {
-    let nodes = cluster.all_up(LIVELY_AGAIN).await?;
-    let directory = &nodes.first().context("a cluster needs at least one node")?.directory;
-    let bucket = directory.bucket(BUCKET).context("the bucket does not exist")?;
-    directory.set_versioning(&bucket, Versioning::Enabled).await?;
+async fn enable_versioning(cluster: &Arc<Cluster>) -> anyhow::Result<()> {
+    let nodes = cluster.all_up(LIVENESS_TIMEOUT).await?;
+    let registry = &nodes.first().context("a cluster needs at least one node")?.directory;
+    let bucket = registry.bucket(BUCKET).context("the bucket does not exist")?;
+    registry.set_versioning(&bucket, Versioning::Enabled).await?;
     Ok(())
 }
 
 /// Waits until every gateway serves requests and all replicas converge, and then reads all data
 /// through each gateway.
-async fn look(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
+async fn audit(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
     let time = cluster.world().time();
-    let until = time.elapsed() + LIVELY_AGAIN;
-    for node in cluster.all_up(LIVELY_AGAIN).await? {
+    let until = time.elapsed() + LIVENESS_TIMEOUT;
+    for node in cluster.all_up(LIVENESS_TIMEOUT).await? {
         let client = Client::new(state, &node, "probe");
         while let Err(error) = Box::pin(client.probe()).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{LIVELY_AGAIN:?} after healing, requests via {gateway} still fail: {error}");
+                bail!(
+                    "{LIVENESS_TIMEOUT:?} after healing, requests via {gateway} still fail: {error}"
+                );
             }
             time.sleep(Duration::from_millis(500)).await;
         }
     }
     // Waits for operations that clients left in flight.
     time.sleep(plan.answer() * 8).await;
-    all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
-    for node in cluster.all_up(LIVELY_AGAIN).await? {
+    wait_for_convergence(cluster, usize::from(plan.copies), CONVERGENCE_TIMEOUT).await?;
+    for node in cluster.all_up(LIVENESS_TIMEOUT).await? {
         let client = Client::new(state, &node, "audit");
         let read = Box::pin(client.read_all()).await;
         read.with_context(|| format!("cannot read via {} after healing", client.gateway.short()))?;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use quorate::catalog::VersionId;
 use quorate::types::Key;
 
-use crate::scenario::strong::history::Ending;
+use crate::scenario::strong::history::CallOutcome;
 
 /// A version in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(super) struct ListedVersion {
     /// The number of the PUT that created the version.
     pub(super) number: u64,
     pub(super) id: VersionId,
@@ -26,118 +26,123 @@ struct Put {
     ends: u64,
     id: Option<VersionId>,
     /// Whether the PUT was reported as definitely failed.
-    never: bool,
+    failed: bool,
     /// The number of deletions of this version that may have taken effect or still may.
-    in_doubt: usize,
+    uncertain: usize,
     deleted: bool,
 }
 
 impl Put {
     /// Returns whether the version must exist.
-    const fn stands(&self) -> bool {
-        self.ends != u64::MAX && !self.deleted && self.in_doubt == 0
+    const fn must_exist(&self) -> bool {
+        self.ends != u64::MAX && !self.deleted && self.uncertain == 0
     }
 }
 
 /// All PUTs by number, starting at 1.
 #[derive(Default)]
 pub(super) struct VersionLedger {
-    lines: u64,
+    clock: u64,
     puts: BTreeMap<u64, Put>,
 }
 
 impl VersionLedger {
     /// Advances the logical clock and returns its new value.
-    fn line(&mut self) -> u64 {
-        self.lines += 1;
-        self.lines
+    fn tick(&mut self) -> u64 {
+        self.clock += 1;
+        self.clock
     }
 
     /// Records the start of a PUT and returns its number.
     pub(super) fn begin(&mut self, key: &Key) -> u64 {
-        let (number, begins) = (self.puts.len() as u64 + 1, self.line());
+        let (number, begins) = (self.puts.len() as u64 + 1, self.tick());
         let (key, ends, id) = (key.clone(), u64::MAX, None);
-        let put = Put { key, begins, ends, id, never: false, in_doubt: 0, deleted: false };
+        let put = Put { key, begins, ends, id, failed: false, uncertain: 0, deleted: false };
         self.puts.insert(number, put);
         number
     }
 
     /// Records the outcome and version ID of a PUT.
-    pub(super) fn end(&mut self, number: u64, ending: Ending, id: Option<VersionId>) {
-        let line = self.line();
+    pub(super) fn end(&mut self, number: u64, outcome: CallOutcome, id: Option<VersionId>) {
+        let tick = self.tick();
         let Some(put) = self.puts.get_mut(&number) else { return };
-        match ending {
-            Ending::Done => (put.ends, put.id) = (line, id),
-            Ending::Unknown => {}
-            Ending::Missed | Ending::Absent | Ending::Never => put.never = true,
+        match outcome {
+            CallOutcome::Done => (put.ends, put.id) = (tick, id),
+            CallOutcome::Unknown => {}
+            CallOutcome::PreconditionFailed | CallOutcome::Absent | CallOutcome::Failed => {
+                put.failed = true
+            }
         }
     }
 
     /// Selects a version that may exist, records the start of its deletion, and returns its number
     /// and ID.
-    pub(super) fn begin_deletion(&mut self, key: &Key, draw: u64) -> Option<(u64, VersionId)> {
-        let there = self.puts.iter_mut().filter(|(_, put)| put.key == *key && !put.deleted);
-        let mut there: Vec<(u64, VersionId, &mut Put)> =
-            there.filter_map(|(number, put)| Some((*number, put.id?, put))).collect();
-        let place = usize::try_from(draw % there.len().max(1) as u64).ok()?;
-        let (number, id, put) = there.get_mut(place)?;
-        put.in_doubt += 1;
+    pub(super) fn begin_deletion(&mut self, key: &Key, random: u64) -> Option<(u64, VersionId)> {
+        let candidates = self.puts.iter_mut().filter(|(_, put)| put.key == *key && !put.deleted);
+        let mut candidates: Vec<(u64, VersionId, &mut Put)> =
+            candidates.filter_map(|(number, put)| Some((*number, put.id?, put))).collect();
+        let index = usize::try_from(random % candidates.len().max(1) as u64).ok()?;
+        let (number, id, put) = candidates.get_mut(index)?;
+        put.uncertain += 1;
         Some((*number, *id))
     }
 
     /// Records the outcome of a deletion.
-    pub(super) fn end_deletion(&mut self, number: u64, ending: Ending) {
+    pub(super) fn end_deletion(&mut self, number: u64, outcome: CallOutcome) {
         let Some(put) = self.puts.get_mut(&number) else { return };
-        match ending {
-            Ending::Done => put.deleted = true,
-            Ending::Unknown => {}
-            Ending::Missed | Ending::Absent | Ending::Never => put.in_doubt -= 1,
+        match outcome {
+            CallOutcome::Done => put.deleted = true,
+            CallOutcome::Unknown => {}
+            CallOutcome::PreconditionFailed | CallOutcome::Absent | CallOutcome::Failed => {
+                put.uncertain -= 1
+            }
         }
     }
 
     /// Returns the violations if `listed` is the complete version list of `key`, newest first.
-    pub(super) fn faults(&self, key: &Key, listed: &[Listed]) -> Vec<String> {
-        let mut faults = Vec::new();
-        for (place, one) in listed.iter().enumerate() {
-            let (number, above) = (one.number, &listed[..place]);
+    pub(super) fn violations(&self, key: &Key, listed: &[ListedVersion]) -> Vec<String> {
+        let mut violations = Vec::new();
+        for (index, one) in listed.iter().enumerate() {
+            let (number, above) = (one.number, &listed[..index]);
             let put = match self.puts.get(&number) {
-                Some(put) if put.key == *key && !put.never => put,
+                Some(put) if put.key == *key && !put.failed => put,
                 other => {
-                    faults.push(format!(
+                    violations.push(format!(
                         "I9: '{key}' lists {one:?}, which was not successfully written: {other:?}"
                     ));
                     continue;
                 }
             };
             if put.deleted {
-                faults.push(format!(
+                violations.push(format!(
                     "I4: version {number} of '{key}' was deleted but is still listed"
                 ));
             }
             let is_other = put.id.is_some_and(|id| id != one.id);
             if is_other || above.iter().any(|other| other.number == number) {
-                faults.push(format!("I2: PUT {number} of '{key}' created two versions"));
+                violations.push(format!("I2: PUT {number} of '{key}' created two versions"));
             }
-            let ended = |above: &Listed| self.puts.get(&above.number).map(|above| above.ends);
+            let ended =
+                |above: &ListedVersion| self.puts.get(&above.number).map(|above| above.ends);
             if above.iter().filter_map(ended).any(|ended| ended < put.begins) {
-                faults.push(format!(
+                violations.push(format!(
                     "I2: version {number} of '{key}' is listed after an older version"
                 ));
             }
-            if one.is_latest != (place == 0) {
-                faults.push(format!(
-                    "I2: '{key}' lists {one:?} at position {place} with the wrong is_latest flag"
+            if one.is_latest != (index == 0) {
+                violations.push(format!(
+                    "I2: '{key}' lists {one:?} at position {index} with the wrong is_latest flag"
                 ));
             }
         }
-        for (number, _) in self.puts.iter().filter(|(_, put)| put.key == *key && put.stands()) {
+        for (number, _) in self.puts.iter().filter(|(_, put)| put.key == *key && put.must_exist()) {
             if !listed.iter().any(|one| one.number == *number) {
-                faults.push(format!(
+                violations.push(format!(
                     "I2: version {number} of '{key}' is missing but was not deleted"
                 ));
             }
         }
-        faults
+        violations
     }
 }
 
@@ -146,8 +151,8 @@ mod tests {
     use quorate::catalog::VersionId;
     use quorate::types::Key;
 
-    use super::{Listed, VersionLedger};
-    use crate::scenario::strong::history::Ending;
+    use super::{ListedVersion, VersionLedger};
+    use crate::scenario::strong::history::CallOutcome;
 
     fn key() -> Key {
         Key::new("k").unwrap()
@@ -163,50 +168,50 @@ mod tests {
         for expected in 1..=2 {
             let number = ledger.begin(&key());
             assert_eq!(number, expected);
-            ledger.end(number, Ending::Done, Some(id(number)));
+            ledger.end(number, CallOutcome::Done, Some(id(number)));
         }
         ledger
     }
 
     /// Returns the violations for a listing of these versions.
-    fn faults(ledger: &VersionLedger, numbers: &[u64]) -> Vec<String> {
-        let listed = numbers.iter().enumerate().map(|(place, number)| Listed {
+    fn violations(ledger: &VersionLedger, numbers: &[u64]) -> Vec<String> {
+        let listed = numbers.iter().enumerate().map(|(index, number)| ListedVersion {
             number: *number,
             id: id(*number),
-            is_latest: place == 0,
+            is_latest: index == 0,
         });
-        ledger.faults(&key(), &listed.collect::<Vec<_>>())
+        ledger.violations(&key(), &listed.collect::<Vec<_>>())
     }
 
     #[test]
-    fn versions_stay_in_their_order_until_they_are_deleted_and_do_not_come_back() {
+    fn versions_keep_their_order_and_stay_deleted() {
         let mut ledger = ledger();
-        assert_eq!(faults(&ledger, &[2, 1]), Vec::<String>::new());
-        assert!(faults(&ledger, &[1, 2])[0].contains("after an older version"));
-        assert!(faults(&ledger, &[2])[0].contains("is missing"));
+        assert_eq!(violations(&ledger, &[2, 1]), Vec::<String>::new());
+        assert!(violations(&ledger, &[1, 2])[0].contains("after an older version"));
+        assert!(violations(&ledger, &[2])[0].contains("is missing"));
 
         let (deleted, _) = ledger.begin_deletion(&key(), 0).unwrap();
         for listed in [&[2, 1][..], &[2][..]] {
             assert_eq!(
-                faults(&ledger, listed),
+                violations(&ledger, listed),
                 Vec::<String>::new(),
                 "the outcome of the deletion is unknown"
             );
         }
-        ledger.end_deletion(deleted, Ending::Done);
-        assert_eq!(faults(&ledger, &[2]), Vec::<String>::new());
-        assert!(faults(&ledger, &[2, 1])[0].contains("I4"));
+        ledger.end_deletion(deleted, CallOutcome::Done);
+        assert_eq!(violations(&ledger, &[2]), Vec::<String>::new());
+        assert!(violations(&ledger, &[2, 1])[0].contains("I4"));
     }
 
     #[test]
-    fn a_put_makes_one_version_at_most_and_none_if_it_was_refused() {
+    fn put_creates_at_most_one_version_and_none_if_rejected() {
         let mut ledger = ledger();
-        let refused = ledger.begin(&key());
-        ledger.end(refused, Ending::Never, None);
-        assert!(faults(&ledger, &[refused, 2, 1])[0].contains("I9"));
+        let rejected = ledger.begin(&key());
+        ledger.end(rejected, CallOutcome::Failed, None);
+        assert!(violations(&ledger, &[rejected, 2, 1])[0].contains("I9"));
 
-        let in_doubt = ledger.begin(&key());
-        assert_eq!(faults(&ledger, &[in_doubt, 2, 1]), Vec::<String>::new());
-        assert!(faults(&ledger, &[in_doubt, in_doubt, 2, 1])[0].contains("two versions"));
+        let uncertain = ledger.begin(&key());
+        assert_eq!(violations(&ledger, &[uncertain, 2, 1]), Vec::<String>::new());
+        assert!(violations(&ledger, &[uncertain, uncertain, 2, 1])[0].contains("two versions"));
     }
 }

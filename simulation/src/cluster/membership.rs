@@ -1,0 +1,199 @@
+//! Membership tracking for a simulated cluster, and simulated operators that change the membership.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use parking_lot::Mutex;
+use quorate::node::Node;
+use quorate::ring::Layout;
+use quorate::topology::{DangerPolicy, StageRequest, StagedChange, TopologyError};
+use quorate::types::{ByteCount, NodeId};
+
+use super::{Cluster, POLL_INTERVAL};
+use crate::faults::{Fault, Kind};
+use crate::trace::Event;
+
+/// The time within which a member discovers a plan that was committed just before its proposer
+/// crashed.
+const STABLE_PERIOD: Duration = Duration::from_secs(12);
+
+/// The membership observed so far. It persists across node restarts.
+#[derive(Default)]
+pub(super) struct MemberTracker {
+    latest: Mutex<Option<Arc<Layout>>>,
+    /// Nodes that were removed while they appeared to be down, so the rebalance did not wait for
+    /// them.
+    given_up: Mutex<BTreeSet<NodeId>>,
+    /// The number of operator actions so far.
+    operators: Mutex<u64>,
+}
+
+impl Cluster {
+    /// Returns the initial members of the cluster.
+    #[must_use]
+    pub fn founders(&self) -> Vec<NodeId> {
+        self.world.nodes().into_iter().take(usize::from(self.options.nodes)).collect()
+    }
+
+    /// Returns the members in the latest layout observed on any node.
+    #[must_use]
+    pub fn members(&self) -> Vec<NodeId> {
+        self.refresh_members();
+        let latest = self.member_tracker.latest.lock().clone();
+        let member_ids = |layout: Arc<Layout>| layout.members().iter().map(|it| it.node).collect();
+        latest.map_or_else(|| self.founders(), member_ids)
+    }
+
+    /// Returns the number of members that store partitions. Gateways are excluded because they are
+    /// in no partition's quorum.
+    #[must_use]
+    pub fn storage_nodes(&self) -> usize {
+        self.refresh_members();
+        let initial = usize::from(self.options.nodes - self.options.gateways);
+        self.member_tracker.latest.lock().as_ref().map_or(initial, |layout| layout.storage_nodes())
+    }
+
+    /// Returns the nodes that were removed while they appeared to be down. Their data is not
+    /// checked.
+    #[must_use]
+    pub fn given_up(&self) -> BTreeSet<NodeId> {
+        self.member_tracker.given_up.lock().clone()
+    }
+
+    /// Returns the machines whose data is checked: all machines except those that were removed
+    /// while down.
+    #[must_use]
+    pub fn remaining(&self) -> Vec<NodeId> {
+        let (members, given_up) = (self.members(), self.given_up());
+        let remains = |node: &NodeId| members.contains(node) || !given_up.contains(node);
+        self.world.nodes().into_iter().filter(remains).collect()
+    }
+
+    /// Updates the tracked membership from the layouts of the running nodes.
+    pub(super) fn refresh_members(&self) {
+        if self.options.spares == 0 {
+            return;
+        }
+        for layout in self.layouts() {
+            self.member_tracker.given_up.lock().extend(&layout.course().lost);
+            let mut latest = self.member_tracker.latest.lock();
+            if latest.as_ref().is_none_or(|latest| latest.version() < layout.version()) {
+                *latest = Some(layout);
+            }
+        }
+    }
+
+    /// Returns the current layout of each running node that has one.
+    fn layouts(&self) -> Vec<Arc<Layout>> {
+        let machines = self.machines.lock();
+        let nodes = machines.values().filter_map(|machine| machine.node.as_ref());
+        nodes.filter_map(|node| node.membership.holder().current()).collect()
+    }
+
+    /// Runs the membership change in `fault` on a random running member, and records the outcome in
+    /// the trace.
+    pub(super) fn change_members(&self, fault: Fault) {
+        let number = {
+            let mut operators = self.member_tracker.operators.lock();
+            *operators += 1;
+            *operators
+        };
+        let running: Vec<Arc<Node>> =
+            self.members().into_iter().filter_map(|member| self.node(member)).collect();
+        if running.is_empty() {
+            return;
+        }
+        let index = self.seed.of("operator").with(number).between(0, running.len() as u64 - 1);
+        let node = Arc::clone(&running[usize::try_from(index).unwrap_or_default()]);
+        let (tasks, trace) = (Arc::clone(&node.seams.tasks), Arc::clone(self.world.trace()));
+        let fault = self.retarget(fault);
+        let operator = async move {
+            let outcome = match apply_change(&node, fault).await {
+                Ok(()) => "members changed",
+                Err(TopologyError::Refused(_)) => "change of members refused",
+                Err(TopologyError::Dangerous(_)) => "change of members endangers",
+                Err(_) => "change of members unknown",
+            };
+            trace.record(Event::at(node.coordinator.site().node, "fault", number, outcome));
+        };
+        tasks.spawn("operator", Box::pin(operator)).detach();
+    }
+
+    /// Retargets `fault` at nodes to which it currently applies, if there are any.
+    fn retarget(&self, fault: Fault) -> Fault {
+        let (members, given_up) = (self.members(), self.given_up());
+        let all = self.world.nodes();
+        let next = |from: NodeId, is_candidate: &dyn Fn(&NodeId) -> bool| {
+            let (before, after) = all.split_at(all.partition_point(|node| *node < from));
+            after.iter().chain(before).copied().find(is_candidate).unwrap_or(from)
+        };
+        let is_new = |node: &NodeId| !members.contains(node) && !given_up.contains(node);
+        let is_member = |node: &NodeId| members.contains(node);
+        match fault.kind {
+            Kind::Join => Fault { node: next(fault.node, &is_new), ..fault },
+            Kind::Replace => {
+                let (node, other) = (next(fault.node, &is_member), next(fault.other, &is_new));
+                Fault { node, other, ..fault }
+            }
+            _ => Fault { node: next(fault.node, &is_member), ..fault },
+        }
+    }
+
+    /// Waits until the last rebalance has finished and no other rebalance appears.
+    ///
+    /// # Errors
+    /// Returns an error that lists the pending transfers if this takes longer than `timeout`.
+    pub async fn settle(&self, timeout: Duration) -> anyhow::Result<()> {
+        let time = self.world.time();
+        let (until, mut stable_since) = (time.elapsed() + timeout, None);
+        loop {
+            let now = time.elapsed();
+            stable_since = if self.is_stable() { stable_since.or(Some(now)) } else { None };
+            if stable_since.is_some_and(|since| now - since >= STABLE_PERIOD) {
+                return Ok(());
+            }
+            if now >= until {
+                let mut members = self.members().into_iter();
+                let node =
+                    members.find_map(|member| self.node(member)).context("no member is running")?;
+                let transfers = node.topology.transfers(&*node.coordinator.layout()?).await;
+                let details = serde_json::to_string(&transfers)?;
+                bail!("the rebalance is still running {timeout:?} after healing: {details}");
+            }
+            time.sleep(POLL_INTERVAL * 4).await;
+        }
+    }
+
+    /// Returns whether all nodes have the same layout and no rebalance is in progress.
+    fn is_stable(&self) -> bool {
+        let layouts = self.layouts();
+        let mut members = self.members().into_iter();
+        let (Some(node), Some(first)) = (members.find_map(|it| self.node(it)), layouts.first())
+        else {
+            return false;
+        };
+        layouts.iter().all(|layout| layout.version() == first.version())
+            && !node.topology.info(first).is_moving
+    }
+}
+
+/// Stages and commits the change in `fault`, or cancels the rebalance in progress.
+async fn apply_change(node: &Node, fault: Fault) -> Result<(), TopologyError> {
+    let (topology, name) = (&node.topology, fault.node.to_string());
+    let gib = |amount: i64| ByteCount::gib(amount.unsigned_abs());
+    let change = match fault.kind {
+        Kind::Cancel => return topology.cancel().await.map(drop),
+        Kind::Join => StagedChange::Add { node: name },
+        Kind::Leave => StagedChange::Remove { node: name },
+        Kind::Replace => StagedChange::Replace { node: name, by: fault.other.to_string() },
+        _ => StagedChange::Set { node: name, capacity: Some(gib(fault.amount)), zone: None },
+    };
+    topology.stage(&StageRequest { wishes: vec![change] }).await?;
+    let committed = topology.commit(DangerPolicy::Refused).await;
+    if let Err(TopologyError::Dangerous(_) | TopologyError::Refused(_)) = committed {
+        topology.clear_staged().await?;
+    }
+    committed.map(drop)
+}

@@ -1,0 +1,143 @@
+//! Tests that values and small noncurrent versions that are corrupt on one replica are detected and
+//! repaired.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate::catalog::{KvBase, ListVersions, WriteCondition};
+use quorate::registry::settings::{BucketSettings, KvMode};
+use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
+use quorate::replication::Level;
+use quorate::store::Family;
+
+use crate::harness::{TestCluster, id, key, with_cluster, with_cluster_of};
+
+/// The content that clients write and the tests corrupt.
+const TEXT: &str = "a text that is found in its row";
+
+/// A wait that is longer than the scrub interval in the simulation.
+const SCRUB_WAIT_SECONDS: u64 = 90;
+
+fn rows(harness: &TestCluster, number: u8, of: Family) -> BTreeMap<(Family, Bytes), Bytes> {
+    let mut rows = harness.cluster.rows(id(number));
+    rows.retain(|(family, _), _| *family == of);
+    rows
+}
+
+/// Flips one bit of `TEXT` in each row of a family, and restarts the node.
+async fn corrupt_rows(harness: &TestCluster, number: u8, of: Family) {
+    let mut rows = harness.cluster.rows(id(number));
+    let mut corrupted = 0;
+    for (_, row) in rows.iter_mut().filter(|((family, _), _)| *family == of) {
+        let offset = row.windows(TEXT.len()).position(|bytes| bytes == TEXT.as_bytes());
+        let mut corrupt = row.to_vec();
+        corrupt[offset.unwrap()] ^= 1;
+        *row = corrupt.into();
+        corrupted += 1;
+    }
+    assert!(corrupted > 0, "{of:?} has no rows to corrupt");
+    harness.cluster.put_back(id(number), rows);
+    harness.start(number).await;
+}
+
+/// Creates a bucket with one strong key that is stored on all three nodes.
+async fn with_a_value(harness: &TestCluster) -> Arc<BucketRecord> {
+    let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
+    let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
+    let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
+    let bucket = harness.node(1).directory.create_bucket(request).await.unwrap();
+    put(harness, &bucket, TEXT).await;
+    harness.sleep(2).await;
+    bucket
+}
+
+/// Enables versioning and writes two versions of a key. The older version contains `TEXT`.
+async fn with_an_old_version(harness: &TestCluster) -> TestCluster {
+    let registry = harness.node(1).directory.clone();
+    let bucket = registry.set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
+    let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
+    for text in [TEXT, "the current one"] {
+        harness.put(1, "k", text, WriteCondition::Always).await.unwrap();
+    }
+    harness.sleep(2).await;
+    harness
+}
+
+async fn put(harness: &TestCluster, bucket: &BucketRecord, text: &'static str) {
+    let (options, value) = ((Level::Strong, KvBase::Anything), Bytes::from_static(text.as_bytes()));
+    harness.node(1).catalog.kv().put(bucket, &key("k"), options, value).await.unwrap();
+}
+
+async fn get(harness: &TestCluster, bucket: &BucketRecord, via: u8) -> Bytes {
+    let read = harness.node(via).catalog.kv().get(bucket, &key("k"), Level::Strong).await.unwrap();
+    read.values[0].value.clone()
+}
+
+#[test]
+fn unread_corrupt_value_is_repaired_and_its_replica_votes_again() {
+    with_cluster(40, Level::Strong, |harness| async move {
+        let bucket = with_a_value(&harness).await;
+        let intact = rows(&harness, 2, Family::Registers);
+
+        corrupt_rows(&harness, 2, Family::Registers).await;
+        harness.sleep(SCRUB_WAIT_SECONDS).await;
+
+        assert_eq!(rows(&harness, 2, Family::Registers), intact);
+        harness.cluster.crash(id(1));
+        assert_eq!(get(&harness, &bucket, 2).await, TEXT);
+    });
+}
+
+#[test]
+fn node_with_a_corrupt_value_returns_the_correct_value() {
+    with_cluster(41, Level::Strong, |harness| async move {
+        let bucket = with_a_value(&harness).await;
+
+        corrupt_rows(&harness, 2, Family::Registers).await;
+
+        assert_eq!(get(&harness, &bucket, 2).await, TEXT);
+    });
+}
+
+#[test]
+fn corrupt_value_is_replaced_by_a_write_that_its_node_missed() {
+    with_cluster(42, Level::Strong, |harness| async move {
+        let bucket = with_a_value(&harness).await;
+        harness.cluster.crash(id(2));
+        put(&harness, &bucket, "later").await;
+
+        corrupt_rows(&harness, 2, Family::Registers).await;
+        harness.sleep(SCRUB_WAIT_SECONDS).await;
+
+        assert_eq!(rows(&harness, 2, Family::Registers), rows(&harness, 1, Family::Registers));
+        harness.cluster.crash(id(1));
+        assert_eq!(get(&harness, &bucket, 2).await, "later");
+    });
+}
+
+#[test]
+fn unread_corrupt_noncurrent_version_is_repaired() {
+    with_cluster(43, Level::Strong, |harness| async move {
+        let harness = with_an_old_version(&harness).await;
+        let intact = rows(&harness, 2, Family::Versions);
+
+        corrupt_rows(&harness, 2, Family::Versions).await;
+        harness.sleep(SCRUB_WAIT_SECONDS).await;
+
+        assert_eq!(rows(&harness, 2, Family::Versions), intact);
+    });
+}
+
+#[test]
+fn corrupt_version_with_one_replica_is_still_listed() {
+    with_cluster_of(1, 44, Level::Strong, |harness| async move {
+        let harness = with_an_old_version(&harness).await;
+
+        corrupt_rows(&harness, 1, Family::Versions).await;
+
+        let all = ListVersions { max: 10, ..ListVersions::default() };
+        let page = harness.node(1).catalog.list_versions(&harness.bucket, &all).await.unwrap();
+        assert_eq!(page.entries.len(), 2);
+    });
+}

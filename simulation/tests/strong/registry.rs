@@ -1,0 +1,71 @@
+//! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
+//! remains after they are deleted.
+
+use quorate::registry::settings::{Right, Rights, SettingsChange};
+use quorate::registry::{CreateBucket, OwnerId};
+use quorate::replication::Level;
+use quorate::store::Family;
+
+use crate::harness::{TestCluster, id, with_cluster};
+
+fn full_table_reads(harness: &TestCluster) -> u64 {
+    harness
+        .cluster
+        .coverage()
+        .passed()
+        .get("a fully replicated table is read in full")
+        .copied()
+        .unwrap_or(0)
+}
+
+/// Returns whether any row of a family on the node contains these bytes.
+fn stores(harness: &TestCluster, number: u8, of: Family, wanted: &[u8]) -> bool {
+    let mut rows =
+        harness.cluster.rows(id(number)).into_iter().filter(|((family, _), _)| *family == of);
+    rows.any(|(_, row)| row.windows(wanted.len()).any(|bytes| bytes == wanted))
+}
+
+#[test]
+fn members_detect_bucket_changes_without_full_table_reads() {
+    with_cluster(50, Level::Strong, |harness| async move {
+        harness.sleep(20).await;
+        let before = full_table_reads(&harness);
+
+        harness.sleep(60).await;
+
+        assert!(before > 0);
+        assert_eq!(full_table_reads(&harness), before);
+        harness.isolate(3);
+        let wanted =
+            CreateBucket::new("later".parse().unwrap(), OwnerId("o".into()), Level::Strong);
+        harness.node(1).directory.create_bucket(wanted).await.unwrap();
+        harness.sleep(30).await;
+        assert!(harness.node(3).directory.bucket("later").is_none());
+        harness.heal(3, 1);
+        harness.heal(3, 2);
+        harness.sleep(20).await;
+        assert!(harness.node(3).directory.bucket("later").is_some());
+    });
+}
+
+#[test]
+fn a_deleted_bucket_leaves_no_setting_and_a_deleted_credential_no_secret() {
+    with_cluster(51, Level::Strong, |harness| async move {
+        let registry = harness.node(1).directory.clone();
+        let grant = SettingsChange::Grant(OwnerId("a guest".into()), Rights::only(Right::Read));
+        let bucket = registry.change_settings(&harness.bucket, grant).await.unwrap();
+        let credential = registry.create_credential("app", None).await.unwrap();
+        // The MessagePack field name followed by an empty byte string.
+        let no_secret = b"sealed_secret\xc4\x00";
+        assert!(stores(&harness, 2, Family::Buckets, b"a guest"));
+        assert!(!stores(&harness, 2, Family::Credentials, no_secret));
+
+        registry.delete_bucket(&bucket).await.unwrap();
+        registry.delete_credential(&credential.access_key_id).await.unwrap();
+
+        for number in 1..=3 {
+            assert!(!stores(&harness, number, Family::Buckets, b"a guest"), "node {number}");
+            assert!(stores(&harness, number, Family::Credentials, no_secret), "node {number}");
+        }
+    });
+}

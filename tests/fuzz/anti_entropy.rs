@@ -1,0 +1,115 @@
+//! Fuzz targets for anti-entropy messages and stored verification records.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use serde_bytes::{ByteArray, ByteBuf};
+
+use super::diff::{RowDigest, RowPage};
+use super::message::{
+    ExchangeReport, OperatorCommand, RepairOperation, RepairReply, RepairRequest, TreeId, TreeRoot,
+};
+use super::verification::{Verification, VerificationState};
+use crate::causality::HybridTime;
+use crate::fuzz::{Target, messages, stored_values};
+use crate::replication::replica::message::QuorumStatus;
+use crate::replication::replica::table::TableId;
+use crate::ring::Partition;
+use crate::types::NodeId;
+
+const TIME: HybridTime = HybridTime(1 << 56);
+const TREE: TreeId = TreeId { table: TableId::Objects, n: 3 };
+
+fn node(number: u8) -> NodeId {
+    NodeId::from_bytes([number; 16])
+}
+
+fn proof() -> Verification {
+    let replicas: BTreeSet<NodeId> = (1..=3).map(node).collect();
+    Verification { at: TIME, copies: replicas.clone(), owners: replicas, missing: 2 }
+}
+
+#[test]
+fn requests() {
+    let root = crate::merkle::LeafSums::default().root();
+    let operations = [
+        RepairOperation::Compare { roots: vec![TreeRoot { tree: TREE, root }], exchange: TIME },
+        RepairOperation::Leaves { tree: TREE },
+        RepairOperation::Keys {
+            tree: TREE,
+            leaves: ByteBuf::from(vec![0xff; 128]),
+            from: Bytes::new(),
+        },
+        RepairOperation::Records { tree: TREE, keys: vec![Bytes::from_static(b"key")] },
+        RepairOperation::ErasePurged {
+            tree: TREE,
+            rows: vec![(Bytes::from_static(b"key"), ByteArray::new([1; 16]))],
+        },
+        RepairOperation::Finish { complete: true, exchange: TIME },
+        RepairOperation::ExchangeWith { peer: node(2) },
+        RepairOperation::RecordVerification { verification: proof() },
+        RepairOperation::Fence { fence: TIME },
+        RepairOperation::Purge { purge: TIME },
+        RepairOperation::Inventory,
+        RepairOperation::Control {
+            command: OperatorCommand::Start { partition: Some(Partition(1)), since: TIME },
+        },
+    ];
+    let requests = operations.map(|ask| RepairRequest {
+        layout: 1,
+        partition: Partition(3),
+        watermark: TIME,
+        standing: QuorumStatus::Rebuilding,
+        operation: ask,
+    });
+    messages("repair requests", &requests);
+}
+
+#[test]
+fn responses() {
+    let state = QuorumStatus::Counted;
+    let report = ExchangeReport { complete: true, pulled: 3, ..ExchangeReport::default() };
+    messages(
+        "repair responses",
+        &[
+            RepairReply::Compared {
+                watermark: TIME,
+                missing: 1,
+                differing: vec![TREE],
+                standing: state,
+            },
+            RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
+            RepairReply::Records { rows: Vec::new(), examined: 3, corrupt: 1 },
+            RepairReply::Pushed { durable: vec![true], pause_millis: 5 },
+            RepairReply::ExchangeSummary { report },
+            RepairReply::Fenced { oldest: Some(TIME) },
+            RepairReply::StaleLayout { version: 3 },
+        ],
+    );
+}
+
+#[test]
+fn row_pages() {
+    let row = |key: &'static [u8], missing| RowDigest {
+        key: Bytes::from_static(key),
+        digest: [3; 16],
+        missing,
+    };
+    let page = RowPage { rows: vec![row(b"a", false), row(b"b", true)], next: None };
+    Target::binary("row pages", [page.encode().to_vec()]).run(|input| {
+        match RowPage::decode(Bytes::copy_from_slice(input), None) {
+            None => "rejected".to_owned(),
+            Some(page) => {
+                assert!(page.rows.is_sorted_by(|a, b| a.key < b.key));
+                let again = RowPage::decode(page.encode(), None).unwrap();
+                assert_eq!(again.rows.len(), page.rows.len());
+                page.rows.len().min(9).to_string()
+            }
+        }
+    });
+}
+
+#[test]
+fn verification_records() {
+    stored_values("proofs", &[VerificationState { last: proof(), full: Some(TIME) }]);
+}
