@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
-mod work;
+mod request_costs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -13,7 +13,7 @@ use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::Level;
 use quorate::types::{ByteCount, Key};
 use quorate_simulation::cluster::ClusterOptions;
-use quorate_simulation::work::{self, IoCounters};
+use quorate_simulation::io_counters::{self, IoCounters};
 
 use super::{TestCluster, assert_object_size, put, with_options};
 
@@ -60,10 +60,10 @@ fn key(name: &str) -> Key {
 
 /// Returns the cost of `requests`, including the follow-up work in the next 400 ms.
 async fn cost(harness: &TestCluster, requests: impl Future) -> IoCounters {
-    let _before = work::take();
+    let _before = io_counters::take();
     requests.await;
     harness.world().time().sleep(Duration::from_millis(400)).await;
-    work::take()
+    io_counters::take()
 }
 
 async fn sequentially<F: Future<Output = ()>>(request: impl Fn(u32) -> F) {
@@ -246,10 +246,10 @@ fn creating_a_bucket_does_not_read_other_buckets() {
             create(1, number).await;
         }
 
-        let _before = work::take();
+        let _before = io_counters::take();
         create(3, REQUESTS).await;
 
-        let spent = work::take();
+        let spent = io_counters::take();
         assert!(spent.rows_read < u64::from(REQUESTS), "{spent:?}");
     });
 }
