@@ -1,5 +1,5 @@
-//! The house rules that the compiler does not check: floors, purity, doors to the machine, names
-//! and sizes. Reads `src/` as text; the checker itself is tested at the end.
+//! Architecture rules that the compiler does not check: layering, purity, direct I/O, file names
+//! and file sizes. The checker reads `src/` as text, and its own tests are at the end of this file.
 
 #![expect(clippy::expect_used, reason = "a check that cannot read the sources must fail")]
 
@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Every folder of `src/` and its floor. A folder imports strictly lower floors only, so the
-/// table is also the order in which to read the code.
-const FLOORS: &[(&str, u32)] = &[
+/// Every directory of `src/` and its layer. A directory may import only strictly lower layers, so
+/// this table is also a good order in which to read the code.
+const LAYERS: &[(&str, u32)] = &[
     ("codec", 0),
     ("types", 1),
     ("causality", 2),
@@ -24,10 +24,10 @@ const FLOORS: &[(&str, u32)] = &[
     ("auth", 3),
     ("client", 4),
     ("membership", 4),
-    ("seats", 4),
+    ("reconfiguration", 4),
     ("replication", 5),
     ("blob", 6),
-    ("directory", 6),
+    ("registry", 6),
     ("catalog", 7),
     ("topology", 7),
     ("object_health", 8),
@@ -40,11 +40,13 @@ const FLOORS: &[(&str, u32)] = &[
     ("main.rs", 11),
 ];
 
-/// Folders that are built in layers, each with its layers, the lowest first. A layer imports, and calls methods that
-/// are defined in, only itself, layers before it, and what lies beside the layers, which knows none of them. The
-/// folder's `mod.rs` shows what they offer.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("replication", &["copy", "stamps", "ballots", "repair"]),
+/// Directories that have sublayers, listed lowest first.
+///
+/// A sublayer may use itself, lower sublayers and the directory's other files. Those other files
+/// may not use any sublayer. The rule covers imports and method calls. The directory's `mod.rs` is
+/// exempt, because it re-exports the sublayers.
+const SUBLAYERS: &[(&str, &[&str])] = &[
+    ("replication", &["replica", "quorum", "paxos", "repair"]),
     (
         "catalog",
         &[
@@ -53,24 +55,24 @@ const LAYERS: &[(&str, &[&str])] = &[
             "uploads",
             "values",
             "rotation",
-            "reclaim",
+            "gc",
             "reencode",
             "start",
-            "companion",
+            "write_hook",
             "compat",
         ],
     ),
 ];
 
-/// Folders that compute and do nothing else: they run alike in every simulation.
+/// Directories that perform no I/O, so that they behave identically in the simulation.
 const PURE: &[&str] =
-    &["codec", "types", "causality", "cipher", "ring", "merkle", "consensus", "seats"];
+    &["codec", "types", "causality", "cipher", "ring", "merkle", "consensus", "reconfiguration"];
 
-/// Words that have no place in a pure folder.
+/// Keywords and crates that a pure directory must not use.
 const IMPURE: &[&str] = &["async", "await", "tokio"];
 
-/// Ways to the disk and the network, which only [`DOORS`] may go.
-const MACHINE: &[&str] = &[
+/// APIs for file and network access, which only [`IO_MODULES`] may use.
+const IO_APIS: &[&str] = &[
     "std::fs",
     "tokio::fs",
     "tokio::net",
@@ -80,8 +82,9 @@ const MACHINE: &[&str] = &[
     "UdpSocket",
 ];
 
-/// The real implementations of the seams, and what stands outside them: paths or path prefixes.
-const DOORS: &[&str] = &[
+/// Path prefixes of the production implementations of the I/O traits, and of code that the
+/// simulation does not run.
+const IO_MODULES: &[&str] = &[
     "store/direct_io.rs",
     "store/os_disk.rs",
     "store/page_cache.rs",
@@ -98,26 +101,28 @@ const DOORS: &[&str] = &[
     "main.rs",
 ];
 
-/// Ways to ask the ring who owns a partition, for [`ANSWERS`] only: everybody else asks `ReplicaSet`.
-const OWNERSHIP: &[&str] = &["preference_list", "owned_by"];
+/// Ring methods that return a partition's replicas. Only [`PLACEMENT_MODULES`] may call them; all
+/// other code uses `ReplicaSet`.
+const PLACEMENT_LOOKUPS: &[&str] = &["preference_list", "owned_by"];
 
-/// Files that may ask the ring, by path or its beginning: what answers, and what changes owners.
-const ANSWERS: &[&str] =
+/// Path prefixes of the modules that compute or change replica placement.
+const PLACEMENT_MODULES: &[&str] =
     &["ring/", "reconfiguration/steps.rs", "replication/replica/replica_set.rs"];
 
-/// Names that say nothing: a helper lives with its one user or names its concept.
-const GRAB_BAGS: &[&str] = &["utils.rs", "helpers.rs", "common.rs", "misc.rs", "manager.rs"];
+/// File names that describe no concept. A helper belongs with its only caller, or in a file that is
+/// named after its purpose.
+const GENERIC_NAMES: &[&str] = &["utils.rs", "helpers.rs", "common.rs", "misc.rs", "manager.rs"];
 
-/// The most production lines of a file: those before its inline tests.
+/// The maximum number of lines in a file, not counting its inline tests.
 const LINES_MAX: usize = 600;
 
 /// One file of `src/`.
 struct Source {
-    /// Its path below `src/`, with slashes.
+    /// The path relative to `src/`.
     path: String,
-    /// What it says.
+    /// The contents of the file.
     text: String,
-    /// The same without comments and literals; lines stay where they are.
+    /// The contents without comments and literals. Line numbers are preserved.
     code: String,
     /// Whether the whole file is compiled for tests only.
     is_test: bool,
@@ -133,12 +138,12 @@ impl Source {
         }
     }
 
-    /// The folder directly below `src/`, or the file's name if it lies in `src/` itself.
-    fn folder(&self) -> &str {
+    /// Returns the top-level directory in `src/`, or the file name for a file directly in `src/`.
+    fn directory(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
     }
 
-    /// The code before the inline tests.
+    /// Returns the code that precedes the inline tests.
     fn production(&self) -> &str {
         if self.is_test {
             return "";
@@ -156,62 +161,73 @@ impl Source {
         &self.code[..at]
     }
 
-    fn breach(&self, at: usize, what: &str) -> String {
+    fn violation(&self, at: usize, message: &str) -> String {
         let line = self.code[..at].matches('\n').count() + 1;
-        format!("src/{}:{line}: {what}", self.path)
+        format!("src/{}:{line}: {message}", self.path)
     }
 }
 
 #[test]
-fn the_sources_keep_the_house_rules() {
-    let found = breaches(&read_sources());
+fn the_sources_follow_the_architecture_rules() {
+    let found = violations(&read_sources());
 
-    assert!(found.is_empty(), "{} breaches:\n{}", found.len(), found.join("\n"));
+    assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
 }
 
 #[test]
-fn the_architecture_page_names_every_folder() {
+fn the_architecture_page_names_every_directory() {
     let Ok(page) = fs::read_to_string(root().join("ARCHITECTURE.md")) else { return };
 
-    for folder in read_sources().iter().map(Source::folder).collect::<BTreeSet<_>>() {
-        let named = folder.ends_with(".rs") || page.contains(&format!("{folder}/"));
-        assert!(named, "ARCHITECTURE.md does not mention {folder}/: describe it there");
+    for directory in read_sources().iter().map(Source::directory).collect::<BTreeSet<_>>() {
+        let named = directory.ends_with(".rs") || page.contains(&format!("{directory}/"));
+        assert!(named, "ARCHITECTURE.md does not mention {directory}/: describe it there");
     }
 }
 
 #[test]
-fn every_link_between_pages_leads_somewhere() {
-    let folders = ["", "docs"].map(|folder| fs::read_dir(root().join(folder)));
-    let files = folders.into_iter().flatten().flatten().flatten().map(|entry| entry.path());
-    let pages = files.filter(|path| path.extension().is_some_and(|found| found == "md"));
+fn every_link_in_the_manual_resolves() {
+    let mut pages = pages_in(&root());
+    let mut directories = vec![root().join("docs")];
+    while let Some(directory) = directories.pop() {
+        pages.extend(pages_in(&directory));
+        directories.extend(entries_of(&directory).filter(|path| path.is_dir()));
+    }
 
-    let broken: Vec<String> = pages.flat_map(|page| broken_links(&page)).collect();
+    let broken: Vec<String> = pages.iter().flat_map(|page| broken_links(page)).collect();
 
-    assert!(broken.is_empty(), "{} links lead nowhere:\n{}", broken.len(), broken.join("\n"));
+    assert!(broken.is_empty(), "{} links are broken:\n{}", broken.len(), broken.join("\n"));
+}
+
+fn entries_of(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).expect("a directory can be listed").flatten().map(|entry| entry.path())
+}
+
+fn pages_in(directory: &Path) -> Vec<PathBuf> {
+    entries_of(directory).filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
 }
 
 fn broken_links(page: &Path) -> Vec<String> {
     let text = prose(page);
     let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    let leads = |link: &&str| {
+    let resolves = |link: &&str| {
         let (file, heading) = link.split_once('#').unwrap_or((link, ""));
         let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
         let has_heading = || prose(&target).lines().filter_map(anchor).any(|made| made == heading);
         link.contains("://") || target.exists() && (heading.is_empty() || has_heading())
     };
-    links.filter(|link| !leads(link)).map(|link| format!("{}: {link}", page.display())).collect()
+    links.filter(|link| !resolves(link)).map(|link| format!("{}: {link}", page.display())).collect()
 }
 
-/// A page without its blocks of code.
+/// Returns the text of a page without its code blocks.
 fn prose(page: &Path) -> String {
     fs::read_to_string(page).unwrap_or_default().split("```").step_by(2).collect()
 }
 
-/// What GitHub calls the place of a heading.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor(line: &str) -> Option<String> {
     let heading = line.strip_prefix('#')?.trim_start_matches('#').trim().to_lowercase();
-    let kept = |character: &char| is_word_char(character) || matches!(character, ' ' | '-');
-    Some(heading.replace(' ', "-").chars().filter(kept).collect())
+    let is_allowed = |character: &char| is_word_char(character) || matches!(character, ' ' | '-');
+    Some(heading.replace(' ', "-").chars().filter(is_allowed).collect())
 }
 
 fn root() -> PathBuf {
@@ -220,21 +236,21 @@ fn root() -> PathBuf {
 
 fn read_sources() -> Vec<Source> {
     let mut sources = Vec::new();
-    read_folder(&root().join("src"), "", &mut sources);
+    read_directory(&root().join("src"), "", &mut sources);
     mark_tests(&mut sources);
     sources
 }
 
-fn read_folder(folder: &Path, below: &str, sources: &mut Vec<Source>) {
-    let entries = fs::read_dir(folder).expect("a source folder can be listed");
+fn read_directory(directory: &Path, below: &str, sources: &mut Vec<Source>) {
+    let entries = fs::read_dir(directory).expect("a source directory can be listed");
     let mut paths: Vec<PathBuf> =
-        entries.map(|entry| entry.expect("a source folder can be listed").path()).collect();
+        entries.map(|entry| entry.expect("a source directory can be listed").path()).collect();
     paths.sort();
     for path in paths {
         let name = path.file_name().and_then(|name| name.to_str()).expect("names are UTF-8");
         let name = format!("{below}{name}");
         if path.is_dir() {
-            read_folder(&path, &format!("{name}/"), sources);
+            read_directory(&path, &format!("{name}/"), sources);
         } else if has_extension(&name, "rs") {
             let text = fs::read_to_string(&path).expect("a source file can be read");
             sources.push(Source::new(&name, &text));
@@ -246,11 +262,11 @@ fn has_extension(name: &str, extension: &str) -> bool {
     Path::new(name).extension().is_some_and(|found| found == extension)
 }
 
-/// Finds the files that are declared as `#[cfg(test)] mod name;`.
+/// Marks the files that are declared as `#[cfg(test)] mod name;`.
 fn mark_tests(sources: &mut [Source]) {
     let mut modules = BTreeSet::new();
     for source in sources.iter() {
-        let folder = source.path.strip_suffix("mod.rs").map_or_else(
+        let directory = source.path.strip_suffix("mod.rs").map_or_else(
             || source.path.strip_suffix(".rs").map_or(String::new(), |stem| format!("{stem}/")),
             str::to_owned,
         );
@@ -261,7 +277,7 @@ fn mark_tests(sources: &mut [Source]) {
             }
             let declared = lines.next().and_then(|next| next.trim().strip_suffix(';'));
             if let Some((_, module)) = declared.and_then(|next| next.split_once("mod ")) {
-                modules.insert(format!("{folder}{module}"));
+                modules.insert(format!("{directory}{module}"));
             }
         }
     }
@@ -274,75 +290,93 @@ fn mark_tests(sources: &mut [Source]) {
     }
 }
 
-fn breaches(sources: &[Source]) -> Vec<String> {
-    let rules: [fn(&Source) -> Vec<String>; 8] =
-        [imports, purity, doors, owners, heads, ancestors, names, sizes];
+fn violations(sources: &[Source]) -> Vec<String> {
+    let rules: [fn(&Source) -> Vec<String>; 9] = [
+        imports,
+        purity,
+        direct_io,
+        placement_lookups,
+        module_comments,
+        ancestors,
+        names,
+        test_file_names,
+        sizes,
+    ];
     let of_each = sources.iter().flat_map(|source| rules.iter().flat_map(|rule| rule(source)));
     of_each
-        .chain(LAYERS.iter().flat_map(|(folder, layers)| layering(sources, folder, layers)))
+        .chain(
+            SUBLAYERS.iter().flat_map(|(directory, layers)| layering(sources, directory, layers)),
+        )
         .collect()
 }
 
-/// A folder's layers know none that comes after them.
-fn layering(sources: &[Source], folder: &str, layers: &[&str]) -> Vec<String> {
+/// Reports each use of a higher sublayer by a lower one.
+fn layering(sources: &[Source], directory: &str, layers: &[&str]) -> Vec<String> {
     let below =
-        |source: &Source| source.path.strip_prefix(folder)?.strip_prefix('/').map(str::to_owned);
+        |source: &Source| source.path.strip_prefix(directory)?.strip_prefix('/').map(str::to_owned);
     let layer_of = |source: &Source| {
         let name = below(source)?;
         let name = name.split('/').next().unwrap_or_default().trim_end_matches(".rs").to_owned();
         layers.iter().position(|layer| *layer == name)
     };
-    let shown = shown_by_layers(sources, folder, layers);
-    let methods = methods_of_layers(sources, folder, &layer_of);
+    let exported = exports_of_layers(sources, directory, layers);
+    let methods = methods_of_layers(sources, directory, &layer_of);
     let mut found = Vec::new();
     for source in sources {
         let Some(rest) = below(source).filter(|rest| rest != "mod.rs") else { continue };
         let own = layer_of(source);
-        let mut targets = behind(&source.code, folder);
+        let mut targets = names_after(&source.code, directory);
         if rest.matches('/').count() == 1 && rest.ends_with("/mod.rs") {
-            targets.extend(behind(source.production(), "super"));
+            targets.extend(names_after(source.production(), "super"));
         }
         for (at, target) in targets {
-            let place = layers.iter().position(|layer| *layer == target);
-            if let Some(place) =
-                place.or_else(|| shown.get(&target).copied()).filter(|place| Some(*place) > own)
+            let position = layers.iter().position(|layer| *layer == target);
+            if let Some(position) = position
+                .or_else(|| exported.get(&target).copied())
+                .filter(|position| Some(*position) > own)
             {
-                let what = format!("{target} is of the layer {}, which comes later", layers[place]);
-                found.push(source.breach(at, &what));
+                let message =
+                    format!("{target} belongs to the layer {}, which is higher", layers[position]);
+                found.push(source.violation(at, &message));
             }
         }
         for (at, called) in calls(source.production()) {
-            if let Some(place) = methods.get(called).filter(|place| Some(**place) > own) {
-                let what =
-                    format!("calls {called} of the layer {}, which comes later", layers[*place]);
-                found.push(source.breach(at, &what));
+            if let Some(position) = methods.get(called).filter(|position| Some(**position) > own) {
+                let message =
+                    format!("calls {called} in the layer {}, which is higher", layers[*position]);
+                found.push(source.violation(at, &message));
             }
         }
     }
     found
 }
 
-/// What a folder's `mod.rs` shows to others, with the layer that it is of.
-fn shown_by_layers(sources: &[Source], folder: &str, layers: &[&str]) -> BTreeMap<String, usize> {
-    let face = sources.iter().find(|source| source.path == format!("{folder}/mod.rs"));
-    let mut shown = BTreeMap::new();
-    for statement in face.map_or("", |face| &face.code).split(';') {
+/// Maps each name that a directory's `mod.rs` re-exports to the sublayer that defines it.
+fn exports_of_layers(
+    sources: &[Source],
+    directory: &str,
+    layers: &[&str],
+) -> BTreeMap<String, usize> {
+    let mod_file = sources.iter().find(|source| source.path == format!("{directory}/mod.rs"));
+    let mut exported = BTreeMap::new();
+    for statement in mod_file.map_or("", |mod_file| &mod_file.code).split(';') {
         let Some((_, path)) = statement.split_once("pub use ") else { continue };
         let names = path.split(|character| !is_word_char(&character));
         let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         let Some((first, names)) = names.split_first() else { continue };
-        if let Some(place) = layers.iter().position(|layer| layer == first) {
-            shown.extend(names.iter().map(|name| ((*name).to_owned(), place)));
+        if let Some(position) = layers.iter().position(|layer| layer == first) {
+            exported.extend(names.iter().map(|name| ((*name).to_owned(), position)));
         }
     }
-    shown
+    exported
 }
 
-/// Methods that only layers of a folder define, each with the first layer that does. What folders below call too is
-/// somebody else's method of that name.
+/// Maps each method that only the sublayers of a directory define to the lowest sublayer that
+/// defines it. A name that lower directories also call is excluded, because it must refer to a
+/// different method there.
 fn methods_of_layers(
     sources: &[Source],
-    folder: &str,
+    directory: &str,
     layer_of: &impl Fn(&Source) -> Option<usize>,
 ) -> BTreeMap<String, usize> {
     let (mut methods, mut others) = (BTreeMap::new(), BTreeSet::new());
@@ -351,13 +385,13 @@ fn methods_of_layers(
             .into_iter()
             .map(|at| word_at(source.code[at + 2..].trim_start()));
         match layer_of(source) {
-            Some(place) => names.for_each(|name| {
-                let first = methods.entry(name.to_owned()).or_insert(place);
-                *first = place.min(*first);
+            Some(position) => names.for_each(|name| {
+                let first = methods.entry(name.to_owned()).or_insert(position);
+                *first = position.min(*first);
             }),
             None => others.extend(names.map(str::to_owned)),
         }
-        if floor(source.folder()) < floor(folder) {
+        if layer_number(source.directory()) < layer_number(directory) {
             others.extend(calls(&source.code).into_iter().map(|(_, name)| name.to_owned()));
         }
     }
@@ -365,7 +399,7 @@ fn methods_of_layers(
     methods
 }
 
-/// Every method that is called in `code`, with its place.
+/// Returns the offset and name of every method call in `code`.
 fn calls(code: &str) -> Vec<(usize, &str)> {
     let dots = code.match_indices('.').map(|(at, _)| (at, word_at(&code[at + 1..])));
     dots.filter(|(at, name)| !name.is_empty() && code[at + 1 + name.len()..].starts_with('('))
@@ -377,8 +411,9 @@ fn word_at(code: &str) -> &str {
     &code[..end]
 }
 
-/// What stands behind `name::` in `code`, groups included, with its place.
-fn behind(code: &str, name: &str) -> Vec<(usize, String)> {
+/// Returns the offset and name of each path segment that follows `name::`, including those in
+/// import groups.
+fn names_after(code: &str, name: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for at in words(code, name) {
         let Some(rest) = code[at + name.len()..].trim_start().strip_prefix("::") else { continue };
@@ -392,44 +427,44 @@ fn behind(code: &str, name: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Imports go strictly downwards, or stay in the folder.
+/// Requires that a file imports only from its own directory and from lower layers.
 fn imports(source: &Source) -> Vec<String> {
-    if source.path == "lib.rs" {
+    if source.path == "lib.rs" || source.path == "aliases.rs" {
         return Vec::new();
     }
-    let folder = source.folder();
-    let Some(own) = floor(folder) else {
-        return vec![source.breach(0, "its folder has no floor: add it to FLOORS")];
+    let directory = source.directory();
+    let Some(own) = layer_number(directory) else {
+        return vec![source.violation(0, "its directory has no layer: add it to LAYERS")];
     };
     let mut found = Vec::new();
     for (at, target) in imported(&source.code) {
-        // `generated` is the test-only module that checks generated reference pages.
-        if target == folder || target == "generated" {
+        // `generated` checks the reference pages in tests, and `aliases` holds former names.
+        if target == directory || target == "generated" || target == "aliases" {
             continue;
         }
-        match floor(&target) {
-            Some(floor) if floor < own => {}
-            Some(floor) => found.push(source.breach(
+        match layer_number(&target) {
+            Some(layer_number) if layer_number < own => {}
+            Some(layer_number) => found.push(source.violation(
                 at,
-                &format!("{folder} (F{own}) imports {target} (F{floor}): only lower floors"),
+                &format!("{directory} (layer {own}) imports {target} (layer {layer_number}); only lower layers are allowed"),
             )),
-            // Macros and re-exports of `lib.rs`; there are none, so a folder is misspelt.
-            None => found.push(source.breach(at, &format!("imports {target}, which has no floor"))),
+            // `lib.rs` exports no other items, so the target is probably misspelled.
+            None => found.push(source.violation(at, &format!("imports {target}, which has no layer"))),
         }
     }
     found
 }
 
-fn floor(folder: &str) -> Option<u32> {
-    FLOORS.iter().find(|(name, _)| *name == folder).map(|(_, floor)| *floor)
+fn layer_number(directory: &str) -> Option<u32> {
+    LAYERS.iter().find(|(name, _)| *name == directory).map(|(_, layer_number)| *layer_number)
 }
 
-/// Every `crate::folder` and `quorate::folder` in `code`, groups included, with its place.
+/// Returns the offset and name of each top-level module that `code` refers to.
 fn imported(code: &str) -> Vec<(usize, String)> {
-    ["crate", "quorate"].into_iter().flat_map(|root| behind(code, root)).collect()
+    ["crate", "quorate"].into_iter().flat_map(|root| names_after(code, root)).collect()
 }
 
-/// The entries of an import group whose opening brace was just passed.
+/// Splits an import group into its entries. `group` starts after the opening brace.
 fn group_entries(group: &str) -> Vec<&str> {
     let (mut depth, mut start, mut entries) = (0_u32, 0, Vec::new());
     for (at, character) in group.char_indices() {
@@ -450,75 +485,90 @@ fn group_entries(group: &str) -> Vec<&str> {
     entries
 }
 
-/// Pure folders neither wait nor touch the machine.
+/// Rejects asynchronous code in pure directories.
 fn purity(source: &Source) -> Vec<String> {
-    if !PURE.contains(&source.folder()) {
+    if !PURE.contains(&source.directory()) {
         return Vec::new();
     }
-    let breach = |word: &str| {
+    let violation = |word: &str| {
         let at = words(source.production(), word).into_iter();
-        let what = format!("{word} in a pure folder: compute here, act in a driver above");
-        at.map(|at| source.breach(at, &what)).collect::<Vec<_>>()
+        let message =
+            format!("{word} in a pure module: move the I/O to a driver in a higher layer");
+        at.map(|at| source.violation(at, &message)).collect::<Vec<_>>()
     };
-    IMPURE.iter().flat_map(|word| breach(word)).collect()
+    IMPURE.iter().flat_map(|word| violation(word)).collect()
 }
 
-/// Files and sockets are opened behind the seams only.
-fn doors(source: &Source) -> Vec<String> {
-    let is_door = |door: &&str| source.path.starts_with(*door);
-    if DOORS.iter().any(is_door) {
+/// Requires that only the I/O modules open files and sockets.
+fn direct_io(source: &Source) -> Vec<String> {
+    let is_io_module = |prefix: &&str| source.path.starts_with(*prefix);
+    if IO_MODULES.iter().any(is_io_module) {
         return Vec::new();
     }
     let code = source.production();
-    let breach = |way: &&str| {
-        let what = format!("{way} outside the seams: use Disk, MetaStore or Transport");
-        words(code, way).into_iter().map(|at| source.breach(at, &what)).collect::<Vec<_>>()
+    let violation = |api: &&str| {
+        let message = format!("{api} outside the I/O modules: use Disk, MetaStore or Transport");
+        words(code, api).into_iter().map(|at| source.violation(at, &message)).collect::<Vec<_>>()
     };
-    MACHINE.iter().flat_map(breach).collect()
+    IO_APIS.iter().flat_map(violation).collect()
 }
 
-/// There is one answer to who owns a partition.
-fn owners(source: &Source) -> Vec<String> {
-    if ANSWERS.iter().any(|path| source.path.starts_with(*path)) {
+/// Requires that replica placement is looked up in one place.
+fn placement_lookups(source: &Source) -> Vec<String> {
+    if PLACEMENT_MODULES.iter().any(|path| source.path.starts_with(*path)) {
         return Vec::new();
     }
-    let breach = |way: &&str| {
-        let what = format!("{way} outside of Keepers: ask Keepers who owns a partition");
-        let at = words(source.production(), way).into_iter();
-        at.map(|at| source.breach(at, &what)).collect::<Vec<_>>()
+    let violation = |api: &&str| {
+        let message =
+            format!("{api} outside ReplicaSet: use ReplicaSet to find the replicas of a partition");
+        let at = words(source.production(), api).into_iter();
+        at.map(|at| source.violation(at, &message)).collect::<Vec<_>>()
     };
-    OWNERSHIP.iter().flat_map(breach).collect()
+    PLACEMENT_LOOKUPS.iter().flat_map(violation).collect()
 }
 
-/// Every file says at its top what it is for.
-fn heads(source: &Source) -> Vec<String> {
-    let said = source.text.starts_with("//!");
-    if said { Vec::new() } else { vec![source.breach(0, "does not start with //!")] }
+/// Requires a module comment at the top of every file.
+fn module_comments(source: &Source) -> Vec<String> {
+    let has_comment = source.text.starts_with("//!");
+    if has_comment { Vec::new() } else { vec![source.violation(0, "does not start with //!")] }
 }
 
-/// Paths are read without counting.
+/// Rejects `super::super`, which makes the reader count directory levels.
 fn ancestors(source: &Source) -> Vec<String> {
     let at = words(&source.code, "super::super").into_iter();
-    at.map(|at| source.breach(at, "super::super: write the path from crate::")).collect()
+    at.map(|at| source.violation(at, "super::super: write the path from crate::")).collect()
 }
 
-/// No grab bags.
+/// Rejects generic file names.
 fn names(source: &Source) -> Vec<String> {
     let name = source.path.rsplit('/').next().unwrap_or_default();
-    let is_bag = GRAB_BAGS.contains(&name);
-    if is_bag { vec![source.breach(0, "says nothing by its name")] } else { Vec::new() }
+    let is_generic = GENERIC_NAMES.contains(&name);
+    if is_generic {
+        vec![source.violation(0, "has a generic name: name the file after its concept")]
+    } else {
+        Vec::new()
+    }
 }
 
-/// One idea each.
+/// Requires that a test-only file is recognizable by its name.
+fn test_file_names(source: &Source) -> Vec<String> {
+    let is_test_name = |part: &str| part.ends_with("tests") || part.ends_with("test_support");
+    if !source.is_test || source.path.trim_end_matches(".rs").split('/').any(is_test_name) {
+        return Vec::new();
+    }
+    vec![source.violation(0, "is test-only: end its name in tests.rs or test_support.rs")]
+}
+
+/// Limits the size of a file, so that each file has one job.
 fn sizes(source: &Source) -> Vec<String> {
     let lines = source.production().lines().count();
     if lines <= LINES_MAX {
         return Vec::new();
     }
-    vec![source.breach(0, &format!("{lines} production lines, at most {LINES_MAX}: split it"))]
+    vec![source.violation(0, &format!("{lines} production lines, at most {LINES_MAX}: split it"))]
 }
 
-/// Where `word` stands in `code` with no word character beside it.
+/// Returns the offsets at which `word` occurs in `code` as a whole word.
 fn words(code: &str, word: &str) -> Vec<usize> {
     let alone = |at: &usize| {
         let before = code[..*at].chars().next_back();
@@ -532,13 +582,13 @@ fn is_word_char(character: &char) -> bool {
     character.is_alphanumeric() || *character == '_'
 }
 
-/// Blanks out comments, strings and characters, and keeps every line break.
+/// Replaces comments and literals with spaces, and keeps every line break.
 fn without_comments_and_literals(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
     let mut after_word = false;
     while let Some(character) = rest.chars().next() {
-        // `r` and `b` open a literal only where they do not end a longer word.
+        // `r` and `b` start a literal only if they are not the end of a longer word.
         let skipped = if after_word { quoted_length(rest) } else { literal_length(rest) };
         let skipped = comment_length(rest).or(skipped);
         let length = skipped.unwrap_or(character.len_utf8());
@@ -581,7 +631,7 @@ fn comment_length(rest: &str) -> Option<usize> {
     Some(at)
 }
 
-/// The length of a literal that may have a prefix (`b"`, `r#"`, `br"`, `c"`).
+/// Returns the length of a literal that may have a prefix (`b"`, `r#"`, `br"`, `c"`).
 fn literal_length(rest: &str) -> Option<usize> {
     let bare = rest.trim_start_matches(['b', 'c']);
     let prefix = rest.len() - bare.len();
@@ -598,7 +648,7 @@ fn literal_length(rest: &str) -> Option<usize> {
     quoted_length(bare).map(|length| prefix + length)
 }
 
-/// The length of a plain string or character; none for a lifetime.
+/// Returns the length of an unprefixed string or character literal, or `None` for a lifetime.
 fn quoted_length(rest: &str) -> Option<usize> {
     let quote = rest.chars().next().filter(|first| matches!(first, '"' | '\''))?;
     if quote == '\'' {
@@ -623,35 +673,43 @@ fn quoted_length(rest: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod checker {
-    use super::{Source, breaches, mark_tests, without_comments_and_literals};
+    use super::{Source, mark_tests, violations, without_comments_and_literals};
 
     fn check(path: &str, text: &str, expected: &[&str]) {
-        let mut sources = [Source::new(path, &format!("//! Head.\n{text}"))];
+        let mut sources = [Source::new(path, &format!("//! Module comment.\n{text}"))];
         mark_tests(&mut sources);
-        let found = breaches(&sources);
+        let found = violations(&sources);
         assert_eq!(found.len(), expected.len(), "{path}: {found:?}");
         for (found, expected) in found.iter().zip(expected) {
-            assert!(found.contains(expected), "{found} lacks {expected}");
+            assert!(found.contains(expected), "{found} does not contain {expected}");
         }
     }
 
     #[test]
-    fn an_import_from_a_higher_floor_is_found() {
-        check("ring/a.rs", "\nuse crate::store::Disk;\n", &["src/ring/a.rs:3: ring (F2) imports"]);
-        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (F9)"]);
-        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (F8)"]);
+    fn an_import_from_a_higher_layer_is_reported() {
+        check(
+            "ring/a.rs",
+            "\nuse crate::store::Disk;\n",
+            &["src/ring/a.rs:3: ring (layer 2) imports"],
+        );
+        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 9)"]);
+        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 8)"]);
         check("net/a.rs", "use crate::{\n  codec, // crate::s3\n  blob,\n};", &["imports blob"]);
         check("cli/a.rs", "use quorate::node::Node;\nuse quorate::main;", &["main, which has no"]);
     }
 
     #[test]
-    fn siblings_on_one_floor_do_not_import_one_another() {
-        check("s3/a.rs", "use crate::kv::Face;", &["s3 (F8) imports kv (F8)"]);
-        check("ring/a.rs", "use crate::causality::Dot;", &["ring (F2) imports causality (F2)"]);
+    fn modules_in_one_layer_may_not_import_each_other() {
+        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 8) imports kv (layer 8)"]);
+        check(
+            "ring/a.rs",
+            "use crate::causality::Dot;",
+            &["ring (layer 2) imports causality (layer 2)"],
+        );
     }
 
     #[test]
-    fn imports_downwards_and_within_the_folder_are_fine() {
+    fn imports_from_lower_layers_and_the_same_directory_are_allowed() {
         check("replication/a.rs", "use crate::{codec::Crc32c, net::Call};", &[]);
         check("replication/a/b.rs", "use crate::replication::Level;", &[]);
         check("main.rs", "fn main() { quorate::cli::run() }", &[]);
@@ -659,43 +717,49 @@ mod checker {
     }
 
     #[test]
-    fn a_layer_that_knows_a_later_one_is_found() {
+    fn a_dependency_on_a_higher_sublayer_is_reported() {
         check(
-            "replication/copy/a.rs",
-            "use crate::replication::stamps::Level;",
-            &["of the layer stamps"],
+            "replication/replica/a.rs",
+            "use crate::replication::quorum::Level;",
+            &["to the layer quorum"],
         );
-        check("replication/replica/mod.rs", "use super::repair::Hints;", &["of the layer repair"]);
+        check("replication/replica/mod.rs", "use super::repair::Hints;", &["to the layer repair"]);
         check(
-            "replication/ballots/a.rs",
-            "use crate::replication::{copy::Row, stamps::Level};",
+            "replication/paxos/a.rs",
+            "use crate::replication::{replica::Row, quorum::Level};",
             &[],
         );
         check(
             "replication/shared.rs",
-            "use crate::replication::copy::Row;",
-            &["of the layer copy"],
+            "use crate::replication::replica::Row;",
+            &["to the layer replica"],
         );
         let mut sources = [
-            Source::new("replication/mod.rs", "//! Head.\npub use stamps::level::{Level, Served};"),
             Source::new(
-                "replication/copy/a.rs",
-                "//! Head.\nfn f(level: crate::replication::Level) {}",
+                "replication/mod.rs",
+                "//! Module comment.\npub use quorum::level::{Level, Served};",
             ),
-            Source::new("replication/copy/b.rs", "//! Head.\nfn f(a: A) { a.mend().take() }"),
+            Source::new(
+                "replication/replica/a.rs",
+                "//! Module comment.\nfn f(level: crate::replication::Level) {}",
+            ),
+            Source::new(
+                "replication/replica/b.rs",
+                "//! Module comment.\nfn f(a: A) { a.restore().take() }",
+            ),
             Source::new(
                 "replication/repair/b.rs",
-                "//! Head.\nfn mend(&self) {} fn take(&self) {}",
+                "//! Module comment.\nfn restore(&self) {} fn take(&self) {}",
             ),
-            Source::new("codec/a.rs", "//! Head.\nfn f(a: Option<u8>) { a.take() }"),
+            Source::new("codec/a.rs", "//! Module comment.\nfn f(a: Option<u8>) { a.take() }"),
         ];
         mark_tests(&mut sources);
 
-        let found = breaches(&sources);
+        let found = violations(&sources);
 
         assert_eq!(found.len(), 2, "{found:?}");
-        assert!(found[0].contains("Level is of the layer stamps"), "{found:?}");
-        assert!(found[1].contains("calls mend of the layer repair"), "{found:?}");
+        assert!(found[0].contains("Level belongs to the layer quorum"), "{found:?}");
+        assert!(found[1].contains("calls restore in the layer repair"), "{found:?}");
     }
 
     #[test]
@@ -709,22 +773,22 @@ mod checker {
     }
 
     #[test]
-    fn a_folder_without_a_floor_is_found() {
-        check("magic/a.rs", "", &["has no floor"]);
-        check("ring/a.rs", "use crate::magic::Wand;", &["imports magic, which has no floor"]);
+    fn a_directory_without_a_layer_is_reported() {
+        check("magic/a.rs", "", &["has no layer"]);
+        check("ring/a.rs", "use crate::magic::Wand;", &["imports magic, which has no layer"]);
     }
 
     #[test]
-    fn waiting_in_a_pure_folder_is_found() {
-        check("ring/a.rs", "async fn f() {}", &["async in a pure folder"]);
-        check("codec/a.rs", "use tokio::sync::mpsc;", &["tokio in a pure folder"]);
+    fn async_code_in_a_pure_module_is_reported() {
+        check("ring/a.rs", "async fn f() {}", &["async in a pure module"]);
+        check("codec/a.rs", "use tokio::sync::mpsc;", &["tokio in a pure module"]);
         check("store/a.rs", "async fn f() {}", &[]);
         check("ring/a.rs", "fn asynchronous() {}", &[]);
     }
 
     #[test]
-    fn the_machine_is_reached_through_doors_only() {
-        check("blob/a.rs", "fn f() { std::fs::read(p) }", &["std::fs outside the seams"]);
+    fn only_io_modules_may_open_files_and_sockets() {
+        check("blob/a.rs", "fn f() { std::fs::read(p) }", &["std::fs outside the I/O modules"]);
         check("types/a.rs", "use std::net::{IpAddr, UdpSocket};", &["UdpSocket outside"]);
         check("net/a.rs", "use std::net::SocketAddr;", &[]);
         check("store/os_disk.rs", "use std::fs::File;", &[]);
@@ -733,34 +797,48 @@ mod checker {
     }
 
     #[test]
-    fn who_owns_a_partition_is_asked_of_seats_alone() {
+    fn only_placement_modules_may_query_the_ring() {
         check("node/a.rs", "fn f() { layout.preference_list(p) }", &["preference_list outside"]);
         check("replication/replica/replica_set.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
     }
 
     #[test]
-    fn files_that_are_compiled_for_tests_only_may_reach_the_machine() {
+    fn test_only_files_may_do_io() {
         let mut sources = [
-            Source::new("blob/mod.rs", "//! Head.\n#[cfg(test)]\nmod trials;\n"),
-            Source::new("blob/trials.rs", "//! Head.\nuse std::fs;\n"),
-            Source::new("blob/trials/deep.rs", "//! Head.\nuse std::fs;\n"),
-            Source::new("blob/trialset.rs", "//! Head.\nuse std::fs;\n"),
+            Source::new("blob/mod.rs", "//! Module comment.\n#[cfg(test)]\nmod tests;\n"),
+            Source::new("blob/tests.rs", "//! Module comment.\nuse std::fs;\n"),
+            Source::new("blob/tests/deep.rs", "//! Module comment.\nuse std::fs;\n"),
+            Source::new("blob/testset.rs", "//! Module comment.\nuse std::fs;\n"),
         ];
         mark_tests(&mut sources);
 
-        let found = breaches(&sources);
+        let found = violations(&sources);
 
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].contains("trialset"));
+        assert!(found[0].contains("testset"));
     }
 
     #[test]
-    fn missing_heads_counted_paths_and_grab_bags_are_found() {
-        let headless = [Source::new("ring/a.rs", "use std::fmt;\n")];
-        assert!(breaches(&headless)[0].contains("does not start with //!"));
+    fn missing_module_comments_super_chains_and_generic_names_are_reported() {
+        let uncommented = [Source::new("ring/a.rs", "use std::fmt;\n")];
+        assert!(violations(&uncommented)[0].contains("does not start with //!"));
         check("ring/a.rs", "use super::super::b;", &["super::super"]);
-        check("ring/utils.rs", "", &["says nothing"]);
-        check("ring/deep/manager.rs", "", &["says nothing"]);
+        check("ring/utils.rs", "", &["generic name"]);
+        check("ring/deep/manager.rs", "", &["generic name"]);
+    }
+
+    #[test]
+    fn a_test_only_file_with_another_name_is_reported() {
+        let mut sources = [
+            Source::new("blob/mod.rs", "//! Module comment.\n#[cfg(test)]\nmod trials;\n"),
+            Source::new("blob/trials.rs", "//! Module comment.\n"),
+        ];
+        mark_tests(&mut sources);
+
+        let found = violations(&sources);
+
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].contains("is test-only"));
     }
 
     #[test]
@@ -772,7 +850,7 @@ mod checker {
     }
 
     #[test]
-    fn lines_stay_where_they_are() {
+    fn stripping_comments_preserves_line_numbers() {
         let text = "a /* \n */ b\n\"x\ny\" // z\nc";
 
         let code = without_comments_and_literals(text);
