@@ -1,8 +1,23 @@
-//! Quorate: a leaderless, Dynamo-style key-value and blob store with an Amazon S3 front.
+//! Quorate: a leaderless, Dynamo-style key-value and blob store with an Amazon S3 API.
 //!
-//! Each folder is a concept of the Dynamo paper (DeCandia et al., SOSP 2007) and imports
-//! strictly lower floors only; `tests/architecture.rs` enforces it. Start with
-//! `ARCHITECTURE.md`, which walks a PUT, a GET and a failed node through these files.
+//! Most users run the `quorate` binary and never use this library. Contributors should start with
+//! `ARCHITECTURE.md`. The modules below are listed by layer, lowest first, and each imports only
+//! lower layers; `tests/architecture.rs` enforces that.
+//!
+//! # Public API
+//! - [`node`] loads a configuration and runs a node inside another program.
+//! - [`client`] sends signed requests to the S3, key-value and admin APIs.
+//! - [`admin`] defines the request and response types of the admin API.
+//! - [`cli`] runs the command line.
+//! - [`types`] defines the ids, keys and sizes that these modules use.
+//!
+//! # Internal modules
+//! All other modules are public only so that the simulation, the fault injection tool and the
+//! integration tests can run the production code. New programs should not depend on them.
+//!
+//! An exported item that is renamed keeps its former path as a hidden alias in `src/aliases.rs`.
+
+mod aliases;
 
 pub mod codec;
 
@@ -41,6 +56,9 @@ pub mod node;
 pub mod object_health;
 
 pub mod cli;
+
+#[doc(hidden)]
+pub use crate::aliases::root::*;
 
 #[cfg(test)]
 #[path = "../tests/fuzz/harness.rs"]

@@ -8,6 +8,8 @@
 //! 3. An indeterminate operation may take effect at any later time. It is never treated as a
 //!    failure.
 
+mod aliases;
+
 pub mod checker;
 pub mod client;
 pub mod cluster;
@@ -30,3 +32,6 @@ pub mod scenario;
 pub mod split_sides;
 pub mod testbed;
 pub mod workload;
+
+#[doc(hidden)]
+pub use crate::aliases::root::*;

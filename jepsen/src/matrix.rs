@@ -15,6 +15,9 @@ use crate::run::{RunConfig, RunResult, run};
 use crate::testbed::faketime_library;
 use crate::workload::Workload;
 
+#[doc(hidden)]
+pub use crate::aliases::matrix::*;
+
 /// The runs to perform.
 #[derive(Clone, Debug)]
 pub struct Matrix {

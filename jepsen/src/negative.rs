@@ -14,6 +14,9 @@ use crate::history::parse;
 use crate::run::{RunConfig, RunResult, run};
 use crate::workload::Workload;
 
+#[doc(hidden)]
+pub use crate::aliases::negative::*;
+
 /// The results of the negative control.
 pub struct NegativeResult {
     /// The `eventual` run, checked against the guarantees of `eventual`.

@@ -16,6 +16,9 @@ use serde_json::{Value, json};
 use crate::client::Client;
 use crate::node_location::NodeLocation;
 
+#[doc(hidden)]
+pub use crate::aliases::operator::*;
+
 /// Timeout for a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 

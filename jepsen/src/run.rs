@@ -21,6 +21,9 @@ use crate::report::directory::ReportDirectory;
 use crate::testbed::{ClockSource, Testbed, TestbedConfig, faketime_library};
 use crate::workload::{BUCKET, Workload, WorkloadContext};
 
+#[doc(hidden)]
+pub use crate::aliases::run::*;
+
 /// Maximum time after healing for the cluster to become fully available.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate::types::NodeId;
 
+#[doc(hidden)]
+pub use crate::aliases::coverage::*;
+
 /// All crash points in production code. A test checks this list against the sources.
 pub const POINTS: &[&str] = &[
     "Paxos round decided, response not sent",

@@ -11,6 +11,8 @@
 //! 4. A simulated component only rejects or loses what its production counterpart may reject or
 //!    lose. It returns only the errors that `quorate::net::PeerError` documents.
 
+mod aliases;
+
 pub mod body;
 pub mod chunks;
 pub mod clock;
@@ -32,6 +34,9 @@ pub mod shrink;
 pub mod tasks;
 pub mod trace;
 pub mod world;
+
+#[doc(hidden)]
+pub use crate::aliases::root::*;
 
 /// The allocator that production nodes use. It is faster than the system allocator.
 #[global_allocator]

@@ -10,6 +10,9 @@ use quorate::store::{Disk, Mounts, StoreError};
 use crate::disk::SimDisk;
 use crate::power::Power;
 
+#[doc(hidden)]
+pub use crate::aliases::mounts::*;
+
 /// The additional disks of one machine during one boot, by mount path. Clones share the same disks.
 #[derive(Clone, Default)]
 pub struct SimMounts(Arc<Mutex<BTreeMap<String, SimDisk>>>);

@@ -12,6 +12,9 @@ use crate::entropy::Seed;
 use crate::scenario::{self, Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
 
+#[doc(hidden)]
+pub use crate::aliases::mutations::*;
+
 /// The check that detects a planted bug.
 #[derive(Clone, Copy, Debug)]
 pub enum Detector {

@@ -58,3 +58,6 @@ pub use repair::{
 pub use router::{AdminToken, routes};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
+
+#[doc(hidden)]
+pub use crate::aliases::admin::*;

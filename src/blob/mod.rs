@@ -88,6 +88,9 @@ pub use stranded::{Reference, StrandedExtent};
 pub use wire::{BLOB_SERVICE, STALL_MAX};
 pub use writer::BlobWriter;
 
+#[doc(hidden)]
+pub use crate::aliases::blob::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/blob.rs"]
 mod fuzz;

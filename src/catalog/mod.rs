@@ -100,6 +100,9 @@ pub use write_hook::CatalogWriteHook;
 pub(crate) use key_generation::vault_key_version;
 pub(crate) use values::PartialRead;
 
+#[doc(hidden)]
+pub use crate::aliases::catalog::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/catalog.rs"]
 mod fuzz;

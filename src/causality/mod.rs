@@ -31,6 +31,9 @@ pub use hybrid_clock::{ClockAhead, HybridClock, HybridTime, Stamp};
 pub use siblings::Siblings;
 pub use vector::VersionVector;
 
+#[doc(hidden)]
+pub use crate::aliases::causality::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/causality.rs"]
 mod fuzz;

@@ -22,3 +22,6 @@ mod keys;
 pub use decrypt::{Body, Decryptor};
 pub use encrypt::{Encryptor, encrypt_body, plaintext_capacity, stored_length};
 pub use keys::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WRAPPING_BYTES, WrappingKey};
+
+#[doc(hidden)]
+pub use crate::aliases::cipher::*;

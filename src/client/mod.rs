@@ -37,6 +37,9 @@ pub use endpoint::Endpoint;
 pub use response::{HttpResponse, TransportError, elements};
 pub use trust::{Trust, TrustError};
 
+#[doc(hidden)]
+pub use crate::aliases::client::*;
+
 /// Idle time after which a connection is no longer reused. If a node was killed, the packet that
 /// closes the connection may have been lost.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -21,3 +21,6 @@ pub use md5::{Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
 pub use msgpack_scan::{MapField, map_fields};
 pub use murmur::murmur128;
+
+#[doc(hidden)]
+pub use crate::aliases::codec::*;

@@ -42,3 +42,6 @@ pub use message::{
 pub use operation::{Change, Decision, Intent, ObservedValue, Outcome};
 pub use proposer::{Proposer, RetryMode, Step};
 pub use voter_config::{VoterConfig, VoterConfigNumber, majority, tolerated_failures};
+
+#[doc(hidden)]
+pub use crate::aliases::consensus::*;

@@ -17,6 +17,9 @@ use super::cell::Lineage;
 use super::history::{BallotLookup, HistoryCoverage};
 use super::voter_config::{VoterConfig, VoterConfigNumber};
 
+#[doc(hidden)]
+pub use crate::aliases::consensus_rules::*;
+
 /// The maximum number of operations in a value's lineage.
 pub const LINEAGE_LENGTH_MAX: usize = 8;
 /// The maximum number of entries in an acceptor's history.

@@ -25,3 +25,6 @@ pub use entropy::Entropy;
 pub use real::{OsClock, OsEntropy, TokioTasks};
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
 pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};
+
+#[doc(hidden)]
+pub use crate::aliases::env::*;

@@ -27,6 +27,9 @@ mod value;
 
 pub use frontend::{KvConfig, KvFrontend};
 
+#[doc(hidden)]
+pub use crate::aliases::kv::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/kv.rs"]
 mod fuzz;

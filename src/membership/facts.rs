@@ -1,5 +1,8 @@
 //! The keys of the facts (key-value pairs) that nodes publish through gossip.
 
+#[doc(hidden)]
+pub use crate::aliases::membership_facts::*;
+
 /// The node's name.
 pub const NAME: &str = "name";
 /// The node's zone.

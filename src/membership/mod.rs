@@ -46,6 +46,9 @@ pub use rejoin::{
 };
 pub use state::MembershipState;
 
+#[doc(hidden)]
+pub use crate::aliases::membership::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/membership.rs"]
 mod fuzz;

@@ -77,6 +77,9 @@ pub use transport::{
     RequestContext, ServiceId, Transport,
 };
 
+#[doc(hidden)]
+pub use crate::aliases::net::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/net.rs"]
 mod fuzz;

@@ -42,3 +42,6 @@ pub use preflight::preflight;
 pub use rejoin::EmptyDirectory;
 pub use serve::{ServeOptions, serve};
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
+
+#[doc(hidden)]
+pub use crate::aliases::node::*;

@@ -70,6 +70,9 @@ pub(crate) use rules::{has_merged_enough, may_drop_replica, may_purge_tombstones
 pub use steps::{MoveProgress, StepInput, advance, advance_with_min_length};
 pub use vote::Vote;
 
+#[doc(hidden)]
+pub use crate::aliases::reconfiguration::*;
+
 #[cfg(test)]
 mod rebalance_tests;
 #[cfg(test)]

@@ -54,6 +54,9 @@ pub(crate) use changes::call_peer;
 pub(crate) use named_keys::is_key as is_named_key;
 pub(crate) use shards::{bucket_of, routing_of, shards};
 
+#[doc(hidden)]
+pub use crate::aliases::registry::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/registry.rs"]
 mod fuzz;

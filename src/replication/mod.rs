@@ -83,6 +83,9 @@ pub use replica::table::{InlineInfo, Record, RowKey, TableId, Tables};
 pub use replica::version::{Version, VersionOrder};
 pub use replica::votes::learner::{TableSnapshot, UndecidedRows};
 
+#[doc(hidden)]
+pub use crate::aliases::replication::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/replication.rs"]
 mod fuzz;

@@ -54,6 +54,9 @@ pub use rebalance::{
 pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
 pub use token::{Partition, PartitionCount, Token};
 
+#[doc(hidden)]
+pub use crate::aliases::ring::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/ring.rs"]
 mod fuzz;

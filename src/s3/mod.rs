@@ -49,6 +49,9 @@ pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
 pub use frontend::{S3Config, S3Frontend};
 
+#[doc(hidden)]
+pub use crate::aliases::s3::*;
+
 #[cfg(test)]
 #[path = "../../tests/fuzz/s3.rs"]
 mod fuzz;

@@ -55,6 +55,9 @@ pub use segment::{
     has_unflagged_missing_extents,
 };
 
+#[doc(hidden)]
+pub use crate::aliases::store::*;
+
 #[cfg(test)]
 mod test_support;
 #[cfg(test)]

@@ -53,3 +53,6 @@ pub use report::{
 };
 pub use service::{TOPOLOGY_SERVICE, Topology};
 pub use uncounted::UncountedReplicas;
+
+#[doc(hidden)]
+pub use crate::aliases::topology::*;

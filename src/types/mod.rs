@@ -30,3 +30,6 @@ pub use reencoding::ReencodingProgress;
 pub(crate) use replica_failures::{FailureCause, ReplicaFailures};
 pub use user_input::{StringOrNumber, TextDecodeError, decode_text, scale_decimal, trim_value};
 pub use zone::Zone;
+
+#[doc(hidden)]
+pub use crate::aliases::types::*;

@@ -9,6 +9,9 @@ use super::Violation;
 use super::call::Call;
 use crate::history::Kind;
 
+#[doc(hidden)]
+pub use crate::aliases::checker_register::*;
+
 /// The value of a register: a write number, or `None` if the key is absent.
 pub type Content = Option<u64>;
 

@@ -11,6 +11,9 @@ use super::{
 };
 use crate::history::Entry;
 
+#[doc(hidden)]
+pub use crate::aliases::checker_suite::*;
+
 /// The classes of workloads that need different checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {

@@ -23,3 +23,6 @@ pub use executor::{Nemesis, NemesisResult};
 pub use fault::{Fault, Kind};
 pub use mix::Mix;
 pub use schedule::{Event, Schedule};
+
+#[doc(hidden)]
+pub use crate::aliases::nemesis::*;

@@ -11,6 +11,9 @@ use super::{Report, finding_badge, write};
 use crate::checker::{Finding, Verdict};
 use crate::history::Entry;
 
+#[doc(hidden)]
+pub use crate::aliases::report_directory::*;
+
 /// A directory of reports.
 #[derive(Clone, Debug)]
 pub struct ReportDirectory {

@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::checker::call::Call;
 use crate::history::Kind;
 
+#[doc(hidden)]
+pub use crate::aliases::report_errors::*;
+
 /// Maximum number of groups. The least frequent errors are merged into one group.
 const KINDS_MAX: usize = 16;
 

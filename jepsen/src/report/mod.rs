@@ -34,6 +34,9 @@ use fault_summary::FaultSummary;
 use quantiles::Quantiles;
 use series::{Counts, Series};
 
+#[doc(hidden)]
+pub use crate::aliases::report::*;
+
 /// The data of a report.
 #[derive(Clone, Debug)]
 pub struct Report {

@@ -26,6 +26,9 @@ use futures_util::future::join_all;
 pub use context::{RequestCounts, WorkloadContext};
 pub use worker::{Completion, KvRead, Target, Worker};
 
+#[doc(hidden)]
+pub use crate::aliases::workload::*;
+
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {

@@ -36,6 +36,9 @@ use crate::world::{SimNode, World};
 
 use membership::MemberTracker;
 
+#[doc(hidden)]
+pub use crate::aliases::cluster::*;
+
 /// The interval at which wait loops check their condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

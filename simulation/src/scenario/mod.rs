@@ -24,6 +24,9 @@ use crate::trace::{TextLog, TraceSummary};
 
 pub use plan::Plan;
 
+#[doc(hidden)]
+pub use crate::aliases::scenario::*;
+
 /// Options that apply to every scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {

@@ -175,7 +175,9 @@ impl Catalog {
         let new = match writer.finish().await?[..] {
             [new] if new.length == extent.length => new,
             _ => {
-                return Err(unavailable_error("the copy was split into extents of different sizes"));
+                return Err(unavailable_error(
+                    "the copy was split into extents of different sizes",
+                ));
             }
         };
         let stored = self.await_all_shares(new, n).await;

@@ -43,6 +43,9 @@ pub use sections::{
 pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};
 
+#[doc(hidden)]
+pub use crate::aliases::node_config::*;
+
 #[cfg(test)]
 #[path = "../../../tests/fuzz/config.rs"]
 mod fuzz;

@@ -11,6 +11,9 @@ use super::class::StorageClass;
 use super::is_default;
 use super::tags::Tags;
 
+#[doc(hidden)]
+pub use crate::aliases::registry_settings_lifecycle::*;
+
 /// Length of a lifecycle day. Tests use shorter days.
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
 

@@ -37,6 +37,9 @@ pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use tags::{InvalidTag, Tags};
 
+#[doc(hidden)]
+pub use crate::aliases::registry_settings::*;
+
 /// The settings of one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

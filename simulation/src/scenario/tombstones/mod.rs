@@ -38,6 +38,9 @@ use crate::world::simulate;
 
 use writer::{ExpectedKey, KeyWriter};
 
+#[doc(hidden)]
+pub use crate::aliases::scenario_tombstones::*;
+
 /// The bucket that the scenario uses.
 const BUCKET: &str = "graves";
 

@@ -26,6 +26,9 @@ use statement::{Effect, Statement};
 pub use condition_key::{ConditionContext, ConditionKey};
 pub use principal::PrincipalRef;
 
+#[doc(hidden)]
+pub use crate::aliases::registry_settings_policy::*;
+
 /// Maximum size of a policy document in bytes, which is the same as on AWS.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;
 
