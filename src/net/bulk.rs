@@ -29,8 +29,8 @@ const FAILURE_BYTES_MAX: usize = 4 << 10;
 const REFUSED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// Builds both directions of a transfer that this node opened. The receiver holds the `permit` permit
-/// until it is dropped.
+/// Builds both directions of a transfer that this node opened. The receiver holds `permit` until
+/// the receiver is dropped.
 pub(super) fn outbound_stream(
     link: &Arc<PeerConnection>,
     writer: StreamWriter,

@@ -37,7 +37,8 @@ pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
 /// A response and its frame type, which distinguishes success from errors.
 type Response = (FrameKind, Message);
 
-/// A QUIC connection to a peer.
+/// A QUIC connection to a peer. Variables of this type are named `link`, to distinguish them from
+/// the underlying quinn `connection`.
 pub(super) struct PeerConnection {
     pub(super) manager: Arc<ConnectionManager>,
     pub(super) peer: Arc<Peer>,

@@ -223,8 +223,8 @@ impl ConnectionManager {
         link.peer.route(link.class).remove_closed();
         let remote = canonical(link.connection.remote_address());
         // Remove the address if the peer dialled from a port other than its listen port. Also
-        // remove peers that were never registered, such as a node with an empty data directory,
-        // which uses a new id on each start to look up its previous identity.
+        // remove peers that were never registered. For example, a node with an empty data directory
+        // connects under a new id on each start in order to look up its previous identity.
         let is_removable = link.peer.is_removable();
         if is_removable || link.peer.address() != Some(remote) {
             let mut peer_table = self.peer_table.lock();

@@ -110,9 +110,9 @@ const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// With larger packets, quinn's batches fail with EMSGSIZE and quinn falls back to 1,200 bytes.
 const MTU_MAX: u16 = 6_500;
 const CONTROL_WINDOW: u32 = 16 << 20;
-/// Receive window of a bulk connection. Up to 32 unread streams from a near peer, or 8 from a far
-/// peer, can stall before other streams are affected. A reader that may be slow must therefore
-/// request only as much data as it consumes immediately.
+/// Receive window of a bulk connection, in bytes. Up to 32 unread streams from a near (low-latency)
+/// peer, or 8 from a far peer, can stall before other streams are affected. A reader that may be
+/// slow must therefore request only as much data as it consumes immediately.
 const BULK_WINDOW: u32 = 64 << 20;
 const BIDI_STREAMS_MAX: u32 = 768;
 const UNI_STREAMS_MAX: u32 = 128;

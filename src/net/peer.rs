@@ -29,7 +29,8 @@ const OLD_CONNECTIONS_MAX: usize = 2;
 const REQUEST_KIB_MAX: usize = 64 << 10;
 
 /// Budget for this node's medium-sized messages and short transfers on the control connection, in
-/// bytes. They consume its flow control windows, so any excess uses the bulk connection.
+/// bytes. They consume that connection's flow control windows, so traffic beyond the budget uses
+/// the bulk connection.
 const CONTROL_BUDGET_BYTES: usize = 2 << 20;
 
 /// A dial in progress, shared by all callers that need the connection.
@@ -76,8 +77,8 @@ impl Peer {
         &self.routes[class.index()]
     }
 
-    /// Reserves `bytes` on the control connection. Returns `None` if that size counts as bulk or
-    /// the budget is exhausted.
+    /// Reserves `bytes` on the control connection. Returns `None` if the size is large enough to
+    /// count as bulk traffic, or if the budget is exhausted.
     pub(super) fn reserve_control_budget(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok().filter(|it| !is_bulk(Some(u64::from(*it))))?;
         Arc::clone(&self.control_budget).try_acquire_many_owned(bytes).ok()

@@ -13,8 +13,8 @@ use quinn::ConnectionId;
 use super::endpoint::ConnectionClass;
 use crate::env::Entropy;
 
-/// Minimum RTT of a far peer. Above it, the windows for near peers would limit a transfer to less
-/// than 8 Gbit/s.
+/// Minimum round-trip time (RTT) at which a peer counts as far. At this RTT or above, the windows
+/// for near peers would limit a transfer to about 8 Gbit/s or less.
 const FAR_RTT_MIN: Duration = Duration::from_millis(2);
 
 /// Returns whether a peer with this minimum RTT counts as far.

@@ -209,8 +209,8 @@ impl QuicTransport {
         self.manager.find_peer(peer)?.reserve_control_budget(bytes)
     }
 
-    /// Opens a transfer on the control connection if `permit` holds a permit, and on the bulk
-    /// connection otherwise.
+    /// Opens a transfer on the control connection if `permit` is `Some`, and on the bulk connection
+    /// otherwise.
     async fn open_with(
         &self,
         permit: Option<OwnedSemaphorePermit>,

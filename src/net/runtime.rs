@@ -55,6 +55,6 @@ impl Runtime for QuinnRuntime {
 
 impl fmt::Debug for QuinnRuntime {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Drivers")
+        formatter.write_str("QuinnRuntime")
     }
 }

@@ -28,8 +28,8 @@ struct Observation {
 }
 
 impl SilenceDetector {
-    /// Returns whether the peer is silent at `now`. `packets_received` is a counter of the packets received
-    /// from the peer. A silent peer remains silent until that counter changes.
+    /// Returns whether the peer is silent at `now`. `packets_received` is the total number of
+    /// packets received from the peer. A silent peer remains silent until that number changes.
     pub fn judge(&self, packets_received: u64, now: Monotonic) -> bool {
         let mut watch = self.0.lock();
         let fresh = Observation { packets_received, since: now, polled_at: now, is_silent: false };

@@ -30,7 +30,7 @@ impl From<Vec<u8>> for Message {
 }
 
 /// Error from a request to a peer. The message does not identify the peer, so that the caller can
-/// prefix the peer's name.
+/// add the peer's name as a prefix.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PeerError {
     /// The request was never sent, so it had no effect.
@@ -222,8 +222,8 @@ pub trait Transport: Send + Sync + 'static {
     /// nearest replica first.
     fn round_trip(&self, peer: NodeId) -> Option<std::time::Duration>;
 
-    /// Returns whether `peer` has stopped acknowledging packets, for example because it crashed,
-    /// hangs or is partitioned away. Waiting callers must poll every
+    /// Returns whether `peer` has stopped acknowledging packets, for example because of a crash, a
+    /// hang or a network partition. Waiting callers must poll every
     /// [`SILENCE_POLL_INTERVAL`](super::SILENCE_POLL_INTERVAL).
     fn is_silent(&self, peer: NodeId) -> bool;
 

@@ -25,13 +25,15 @@ use crate::net::purpose::is_far;
 /// Maximum number of outbound TCP connections per QUIC connection. Together they buffer about as
 /// much unread data as the QUIC connection can.
 const OUTBOUND_MAX: usize = 64;
-/// Maximum number of inbound TCP connections. It is higher because connections that the dialler has
-/// closed may still be read.
+/// Maximum number of inbound TCP connections per QUIC connection. The limit is higher than the
+/// outbound limit, because the acceptor may still be reading connections that the dialler has
+/// closed.
 const INBOUND_MAX: usize = OUTBOUND_MAX * 2;
 /// Idle time after which the dialler closes a connection.
 const OUTBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Idle time after which the acceptor closes a connection. It is longer because a stream may
-/// already be redirected to the connection while its reader is slow.
+/// Idle time after which the acceptor closes a connection. It is longer than the dialler's timeout,
+/// because a stream may already have been redirected to the connection without its slow reader
+/// having reached the redirect marker.
 const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between checks for expired idle connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);

@@ -42,7 +42,8 @@ pub(in crate::net) struct BulkTcpEndpoint {
 }
 
 impl BulkTcpEndpoint {
-    /// Creates the state for a node that listens on `ip` and allows up to `connections_max` TCP connections.
+    /// Creates the state for a node that listens on `ip` and allows up to `connections_max` TCP
+    /// connections.
     pub(in crate::net) fn new(ip: IpAddr, connections_max: usize) -> Self {
         Self { ip, descriptors: Arc::new(Semaphore::new(connections_max)), links: Mutex::default() }
     }

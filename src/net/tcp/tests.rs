@@ -166,7 +166,7 @@ impl Pair {
         pair
     }
 
-    /// Like `piped`, but bypasses the relay, which adds its own buffering.
+    /// Like `with_tcp`, but bypasses the relay, which adds its own buffering.
     async fn with_direct_tcp() -> Self {
         let mut pair = Self::new(RelayFault::Pass).await;
         pair.sender.learn(pair.receiver.manager.node, pair.port);

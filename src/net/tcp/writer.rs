@@ -59,9 +59,9 @@ pub(in crate::net) struct BulkTcpWriter {
 /// A redirected stream and its current route.
 struct Sender {
     link: Arc<PeerConnection>,
-    /// The QUIC stream. Quinn finishes it on drop, which the peer treats as an abort unless a
-    /// resume marker was sent. It is not reset in that case, because quinn would then leak the
-    /// state of the `stopped` future.
+    /// The QUIC stream. Quinn finishes it on drop. If no resume marker was sent, the peer treats
+    /// that as an abort, so no reset is needed. A reset would also make quinn leak the state of the
+    /// `stopped` future.
     stream: SendStream,
     /// `None` once the stream has resumed over QUIC or was drained.
     tcp: Option<TcpRoute>,
@@ -317,7 +317,8 @@ impl TcpRoute {
         acknowledged
     }
 
-    /// Fails if the connection is closed, or if two consecutive checks find the path silent without any progress.
+    /// Returns an error if the connection is closed, or if two consecutive checks find the path
+    /// silent and no new bytes were acknowledged between them.
     fn check(&mut self) -> Result<(), Interruption> {
         match path_state(&self.connection.socket) {
             PathState::Closed => return Err(Interruption::Closed),
