@@ -1,5 +1,5 @@
-//! Group commit. It combines many small batches into one synced write, and keeps an overlay of the
-//! pending rows.
+//! Group commit. It combines many small batches into one synced write, and keeps an in-memory
+//! overlay of the pending rows, which are queued but not yet durable.
 //!
 //! # Invariants
 //! 1. Batches reach the metadata store in the order in which their updates were decided.

@@ -53,9 +53,9 @@ pub fn max_peer_connections(limit: u64) -> usize {
 /// Returns the total number of connections that all listeners may have under a descriptor limit of
 /// `limit`.
 ///
-/// Twice the size of both open-file caches is reserved. The second half covers files that are being
-/// written, files that are still being read after eviction from a cache, listening sockets and
-/// logs.
+/// The result excludes a reserve of twice the combined size of the two open-file caches. The extra
+/// descriptors cover files that are being written, files that are still being read after eviction
+/// from a cache, listening sockets and logs.
 #[must_use]
 pub fn max_connections_for_limit(limit: u64) -> usize {
     let connections = limit.saturating_sub(file_cache_size_for_limit(limit).saturating_mul(4));

@@ -35,7 +35,8 @@ pub enum Family {
     Kv,
     /// The replicated extent table, which records the extents that should exist.
     ExtentRows,
-    /// The sum over the rows of each Merkle leaf. Only [`Operation::Add`] changes these rows.
+    /// The hash of each Merkle tree leaf, stored as a sum over the rows in that leaf. Only
+    /// [`Operation::Add`] changes these rows.
     Leaves,
     /// Hints for writes that this node stores on behalf of unreachable replicas.
     Hints,
@@ -44,9 +45,9 @@ pub enum Family {
     /// The garbage collection queue: extents that a replaced object record referred to. They are
     /// freed once no reference remains.
     Unrefs,
-    /// Writes that lost to a concurrent one, by key.
+    /// Writes that lost to a concurrent write, stored by key.
     Conflicts,
-    /// This node's Paxos promises for the rows that Paxos decides.
+    /// This node's Paxos promises for the rows that are written through Paxos.
     Votes,
     /// Noncurrent object versions.
     Versions,
@@ -166,7 +167,7 @@ struct BatchGuard(Arc<dyn Any + Send + Sync>);
 
 impl fmt::Debug for BatchGuard {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Hold({})", Arc::strong_count(&self.0))
+        write!(formatter, "BatchGuard({})", Arc::strong_count(&self.0))
     }
 }
 
@@ -353,7 +354,8 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Returns [`StoreError::Stopped`] after a failed sync.
     fn sync(&self) -> Result<(), StoreError>;
 
-    /// Returns the free disk space, in bytes, below which even a small write may fail.
+    /// Returns the working space of the store: the free disk space, in bytes, below which even a
+    /// small write may fail.
     fn working_room(&self) -> u64 {
         0
     }

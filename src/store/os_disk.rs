@@ -262,7 +262,7 @@ impl DiskFile for OsFile {
     }
 
     fn truncate(&self, length: u64) -> Result<(), StoreError> {
-        self.file.set_len(length).map_err(|error| StoreError::io("cut", &self.path, &error))
+        self.file.set_len(length).map_err(|error| StoreError::io("truncate", &self.path, &error))
     }
 }
 

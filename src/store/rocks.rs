@@ -645,7 +645,7 @@ mod tests {
             meta.database.compact_range_cf(family, everything, everything);
 
             let mut batch = Batch::new();
-            batch.put(Family::Local, "a row", "anew");
+            batch.put(Family::Local, "a row", "new value");
             let open_failure = meta.write(&[batch], Durability::Synced);
 
             let has_remedy = matches!(

@@ -117,8 +117,8 @@ impl Rows {
         done.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// Returns the scan cache for a scan of `range`. The scan must start after this call. Use it
-    /// only for column families that are written exclusively through [`Rows`].
+    /// Returns a handle to the scan cache for a scan of `range`. The scan must start after this
+    /// call. Use it only for column families that are written exclusively through [`Rows`].
     #[must_use]
     pub fn notes_for(&self, family: Family, range: &KeyRange) -> impl ScanCache + use<'_> {
         self.inner.committer.scan_cache_for(family, range)

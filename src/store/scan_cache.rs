@@ -2,9 +2,10 @@
 //! can skip that range.
 //!
 //! # Invariants
-//! 1. An entry is returned only if no row in its range was pending when the scan that created it
-//!    began, or has been written since. The same condition holds for the scan that looks the entry
-//!    up. The entry therefore matches the rows that this scan would read itself.
+//! 1. An entry is returned only if no row in its range was pending when the scan that created the
+//!    entry began, and no row in its range has been written since. The same condition must hold
+//!    relative to the start of the scan that looks the entry up. The entry therefore matches the
+//!    rows that the second scan would read itself.
 //! 2. The ranges of entries do not overlap.
 //! 3. Memory use is bounded. Dropping or rejecting an entry makes a scan slower but never changes
 //!    its result.

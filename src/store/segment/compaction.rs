@@ -39,14 +39,14 @@ const MOVES_PER_SYNC: usize = 256;
 const BYTES_PER_SYNC: u64 = 8 << 20;
 /// Minimum free space in bytes that compaction leaves on the disk.
 const SPARE_BYTES: u64 = 1 << 20;
-/// The free space that compaction leaves is capped at the disk size divided by this value, which is
-/// half of the largest reserve.
+/// Divisor of the disk size that caps the free space that compaction leaves. The cap is half of the
+/// largest possible free space reserve (`headroom.rs`).
 const SPARE_DISK_DIVISOR: u64 = 16;
 /// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
 /// takes minutes with a hundred million extents.
 const VICTIMS_MAX: usize = 32;
-/// Initial backoff, in idle steps, for a segment that holds an unreadable chunk. The backoff
-/// doubles up to the maximum below, because each retry scans the index.
+/// Initial backoff for a segment that holds an unreadable chunk, counted in compaction steps that
+/// found no work. The backoff doubles up to the maximum below, because each retry scans the index.
 const CORRUPT_BACKOFF_MIN: u32 = 6;
 const CORRUPT_BACKOFF_MAX: u32 = 360;
 
@@ -73,8 +73,9 @@ pub enum CompactionStep {
     Idle,
     /// Some extents were moved, and the next step continues the round.
     Copied,
-    /// The round finished but removed no segment, because each one holds an extent that is corrupt
-    /// or is being deleted. The segments are skipped for a while, or until their live bytes change.
+    /// The round finished but removed no segment, because each selected segment holds an extent
+    /// that is corrupt or is being deleted. The segments are skipped for a while, or until their
+    /// live bytes change.
     Kept,
     /// Segments were removed.
     Removed,
@@ -294,8 +295,8 @@ impl CompactionState {
     }
 
     /// Selects the segments with the most dead bytes among those that reach the threshold and whose
-    /// live bytes fit into `free_space`. Several victims may use only half of `free_space`, because none of
-    /// them frees space until the round ends.
+    /// live bytes fit into `free_space`. If there is more than one victim, their live bytes must
+    /// fit into half of `free_space`, because no victim frees space until the round ends.
     fn choose_victims(
         &self,
         segments: &[(SegmentNumber, SegmentUsage)],
@@ -328,10 +329,10 @@ impl CompactionState {
 impl Inner {
     /// Returns the free space in bytes that compaction must leave on a disk of `total` bytes.
     ///
-    /// Removing a segment requires a row write, and the metadata store accepts rows only if it can
-    /// flush. Half of its working space is enough, because the other half is for its write-ahead
-    /// log, which is mostly written already. The result is capped because a small disk never has
-    /// that much free space once it is full.
+    /// Removing a segment requires a row write, and the metadata store accepts rows only if it has
+    /// space to flush. Half of the store's working space is enough, because the other half is for
+    /// the write-ahead log, which is mostly written already. The result is capped because a small
+    /// disk that has filled up never has that much free space.
     fn spare_bytes(&self, total: u64) -> u64 {
         (self.reader.meta().working_room() / 2).min(total / SPARE_DISK_DIVISOR).max(SPARE_BYTES)
     }

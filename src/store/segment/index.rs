@@ -1,5 +1,5 @@
-//! The chunk index format. An extent's locations are stored as runs of equally long, adjacent
-//! chunks in a segment.
+//! The chunk index format. An extent's chunk locations are stored as *runs*. A run is a sequence of
+//! adjacent chunks of equal length in one segment.
 //!
 //! The same encoding is used in the seal and as the value of the `Family::Chunks` row.
 

@@ -261,8 +261,8 @@ impl SegmentLog {
     /// The caller must write this batch or a clone of it, because the batch pins the extent against
     /// compaction until then.
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
-        // Replay starts after the seals whose rows were durable before this batch, so it cannot
-        // resurrect the extent.
+        // Recovery replays only seals whose rows were not yet durable. Once this batch is durable,
+        // the rows of the extent's seal are too, so recovery cannot resurrect the extent.
         self.inner.usage.delete_extent(FragmentKey { extent, fragment }, batch);
     }
 

@@ -35,7 +35,7 @@
 //!   needs a new segment is rejected, a chunk is not treated as corrupt, and a retry may succeed.
 //! - *A sync fails.* The kernel may mark the pages as clean, so a second sync would falsely report
 //!   success. The log stops and acknowledges nothing until the node restarts. Recovery rewrites the
-//!   bytes that were not known to be durable (`renew`) before it relies on them.
+//!   bytes that were not known to be durable (`tail_rewrite.rs`) before it relies on them.
 //! - *The index cannot be written after the sync.* The seal returns that error. Like any failed
 //!   write, the extent may or may not exist after a restart.
 //! - *A writer is cancelled.* Its extent is abandoned, and the unsealed chunks become dead bytes.

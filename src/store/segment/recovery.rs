@@ -48,8 +48,8 @@ pub struct RecoveryReport {
     pub damage: Vec<CorruptSpan>,
     /// Total number of corrupt spans.
     pub damage_count: u64,
-    /// The first 1,000 extents whose seal may have been in a corrupt span. Reads return `Damaged`
-    /// until they are rewritten.
+    /// The first 1,000 extents whose seal may have been in a corrupt span. Reads of these extents
+    /// return `Damaged` until the extents are rewritten.
     pub suspects: Vec<(ExtentId, u8)>,
 }
 

@@ -1,9 +1,9 @@
 //! The chunk index shared by the segment logs of several disks. It ensures that each extent is
 //! stored on only one disk.
 //!
-//! An extent has a single record, which identifies the fragment that the stored bytes belong to.
-//! The index row of a seal therefore replaces the rows of all other disks, in the same batch as the
-//! record.
+//! An extent has a single extent record, which states which fragment the stored bytes are. When an
+//! extent is sealed, its new index row therefore replaces its rows for all other disks, in the same
+//! batch that writes the extent record.
 //!
 //! # Invariants
 //! 1. An extent has at most one row in `Family::Chunks`.

@@ -7,7 +7,7 @@
 //! compaction. Whether a segment can be removed is always decided from the index rows.
 //!
 //! # Invariants
-//! 1. After [`UsageTracker::forget`], compaction does not replace the extent's row until the batch and
+//! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the batch and
 //!    all its clones have been written or dropped.
 //! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
 //!    record is deleted only while the record is still missing. The check and the write happen
@@ -58,7 +58,8 @@ struct UsageState {
     segments: BTreeMap<SegmentNumber, SegmentUsage>,
     /// The accounting state of extents whose row is being changed or was recently changed.
     pinned: BTreeMap<FragmentKey, PinnedExtent>,
-    /// Extents in `touched` that are no longer pinned.
+    /// Extents in `pinned` whose pin count has dropped to zero, and that are waiting to be
+    /// recounted.
     released: VecDeque<FragmentKey>,
     open_extents: u64,
 }

@@ -23,13 +23,13 @@ use crate::types::{DiskId, ExtentId};
 const MOVE_BATCH_CHUNKS: u32 = 4;
 
 /// Number of consecutive checks that must find an online disk empty before it is released. The
-/// minimum allows for seals in flight. The maximum applies while writes that started on the disk
-/// are unfinished.
+/// minimum gives in-flight seals time to complete. The maximum applies instead while any write to
+/// the disk is still unfinished.
 const EMPTY_CHECKS_MIN: u32 = 2;
 const EMPTY_CHECKS_MAX: u32 = 300;
 
-/// A key in `Family::Local` that exists while a disk is offline and some of its extents are not yet
-/// flagged as missing.
+/// A key in `Family::Local` that exists while a disk is offline and some of its extents have not
+/// yet been flagged as missing, which is how repair learns that it must fetch them.
 pub(super) const UNFLAGGED_KEY: &[u8] = b"disks|unflagged";
 
 /// Returns whether this node may be missing extents that are not yet flagged as missing. They could
@@ -74,7 +74,8 @@ impl Disks {
         disks.filter(|disk| *disk != self.inner.parts.home_id).collect()
     }
 
-    /// Returns a signal that is notified when a write fails in a way that a probe may explain.
+    /// Returns a signal that is notified when a write fails with an I/O error, so that the disks
+    /// can be probed immediately.
     #[must_use]
     pub fn troubled(&self) -> Arc<Notify> {
         Arc::clone(&self.inner.troubled)
@@ -82,7 +83,8 @@ impl Disks {
 
     /// Probes a disk, and stops it unless it is still mounted, can sync and can create a file.
     /// Ordinary writes do not detect these failures, because writes to an open file succeed even
-    /// after it is removed or unmounted. This call does not return if the disk hangs.
+    /// after the file is removed or its disk is unmounted. This call does not return if the disk
+    /// hangs.
     pub async fn probe(&self, disk: DiskId) {
         let Ok(log) = self.online_log(disk) else { return };
         match self.blocking(move |_| probe(log.inner.files.disk(), disk)).await {

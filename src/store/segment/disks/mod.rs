@@ -98,7 +98,7 @@ pub struct DisksDependencies {
     pub tasks: Arc<dyn Tasks>,
     /// The source of ids for new disks.
     pub entropy: Arc<dyn Entropy>,
-    /// A function from disk size in bytes to segment size.
+    /// A function that returns the segment size for a disk of the given size in bytes.
     pub segment_size: Box<dyn Fn(u64) -> ByteCount + Send + Sync>,
 }
 

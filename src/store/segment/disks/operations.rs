@@ -13,8 +13,9 @@ use crate::store::meta::{Batch, Durability};
 use crate::store::segment::headroom::WriteSource;
 use crate::types::{ByteCount, DiskId};
 
-/// The reason why a disk was not retired or replaced. Nothing was changed unless storage failed,
-/// except that an offline disk that is no longer in its directory may have been closed.
+/// The reason why a disk was not retired or replaced. A rejected command changes nothing, with two
+/// exceptions: a storage failure may leave it partly applied, and an offline disk that is no longer
+/// in its directory may have been closed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskChangeError {
     /// No disk has the given directory or id.

@@ -33,8 +33,8 @@ pub(super) fn placement_hash(extent: ExtentId) -> u32 {
     Crc32c::of(extent.as_bytes()).0
 }
 
-/// Maps the hash `hash` to an index of `free_bytes`, with a probability proportional to each entry's free
-/// space.
+/// Maps `hash` to an index into `free_bytes`. Each index is chosen with a probability proportional
+/// to its free space.
 fn weighted_index(free_bytes: &[u64], hash: u32) -> usize {
     let all: u128 = free_bytes.iter().map(|free| u128::from(*free)).sum();
     let (point, mut passed) = ((all * u128::from(hash)) >> u32::BITS, 0);
@@ -158,8 +158,8 @@ impl Disks {
         self.blocking(move |_| shared_index.delete_unsealed(FragmentKey { extent, fragment })).await
     }
 
-    /// Selects a log for the hash `hash`, excluding the disk `excluded`. If all disks are full,
-    /// returns a log that will report that error.
+    /// Selects a log by `hash`, ignoring the disk `excluded`. If all disks are full, returns a log
+    /// that will report that error.
     pub(super) fn choose_log(
         &self,
         hash: u32,
