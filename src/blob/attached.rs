@@ -103,8 +103,8 @@ pub(super) async fn put_attached(
             .collect();
         return Err(quorum_error(context, &plan, plan.writes(), errors));
     }
-    // Each pending message to a slow replica retains the whole body, so `late_permits` limits the number of
-    // such writes.
+    // Each pending message to a slow replica retains the whole body, so `late_permits` limits the
+    // number of writes that continue in the background.
     write.go_on_behind(late_permits);
     Ok(ExtentRef { id, length, code: None })
 }

@@ -1,4 +1,4 @@
-//! Availability of an extent, computed from what its replicas report (pure).
+//! Availability of an extent, computed from what its replicas report. The module performs no I/O.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ pub(crate) enum LocalState {
     /// The node has this fragment and knows of no corruption in it.
     #[serde(rename = "i")]
     Intact(u8),
-    /// One chunk of this fragment is corrupt, and its repair has not failed. The other chunks are served.
+    /// A chunk of this fragment is corrupt, and no attempt to repair it has failed yet. The other
+    /// chunks are still served.
     #[serde(rename = "r")]
     Repairing(u8),
     /// The node, or the disk that stores the extent, is unreachable.
@@ -46,7 +47,8 @@ pub struct ExtentHealth {
     pub available: usize,
     /// Number of replicas or fragments that should exist.
     pub wanted: usize,
-    /// Whether redundancy would still be incomplete if every node that is down returned.
+    /// Whether some replicas or fragments would still be missing if every node that is down
+    /// returned.
     pub has_missing_bytes: bool,
 }
 

@@ -21,14 +21,14 @@ use super::registrar::ExtentRegistrar;
 /// Polling interval while no segment needs compaction.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Maximum copy rate.
+/// Maximum copy rate, in bytes per second.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// Disk usage in percent at which compaction switches to `LOW_SPACE_DEAD_PERCENT`.
 const LOW_SPACE_PERCENT: u64 = 85;
 
-/// The threshold that replaces `LOW_SPACE_PERCENT` while any node is full, because a small disk rejects
-/// large objects much earlier.
+/// The disk usage threshold that replaces `LOW_SPACE_PERCENT` while any node in the cluster is
+/// full. It is lower because a small disk starts to reject large objects at a much lower usage.
 const URGENT_PERCENT: u64 = 50;
 
 /// Minimum percentage of dead bytes for compacting a segment when space is low.

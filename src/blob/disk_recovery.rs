@@ -65,7 +65,7 @@ const FLAG_BATCH_EXTENTS: usize = 256;
 const MOVE_BATCH_EXTENTS: usize = 32;
 const MOVE_BATCH_BYTES: u64 = 32 << 20;
 
-/// Maximum move rate.
+/// Maximum move rate, in bytes per second.
 const BYTES_PER_SECOND: u64 = 256 << 20;
 
 /// The progress of draining one disk.
@@ -257,8 +257,9 @@ impl DiskRecovery {
         let record = match sealed.hinted_for {
             None => found.record.clone(),
             Some(_) if rows.get(Family::Fresh, &record_key(extent))?.is_some() => return Ok(0),
-            // The hint has already been created. A second hint would be rejected as too late, and
-            // the bytes would then be handed off and deleted here.
+            // The hint has already been created, so the new seal must not request another. A second
+            // hint would be rejected as too late, and the bytes would then be handed off and
+            // deleted here.
             Some(_) => encode_format(&ExtentRecord { hinted_for: None, ..sealed })
                 .map_err(|error| ReplicationError::Damaged(error.to_string()))?
                 .into(),

@@ -139,8 +139,8 @@ impl Record for ExtentRow {
     }
 
     fn can_lose(&self) -> bool {
-        // A tombstone wins without being assigned a new version, and it is correct for a live row
-        // to lose to it.
+        // An extent row never loses a write that would have to be retried. A tombstone wins even
+        // without a newer version, and it is correct for a live row to lose to a tombstone.
         false
     }
 

@@ -1,5 +1,5 @@
-//! The fetch throttle (pure). It computes the pause after a fetch, which limits the impact of
-//! repair and rebalancing on clients.
+//! The fetch throttle. It computes the pause after a fetch, which limits the impact of repair and
+//! rebalancing on clients. The module performs no I/O.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ const DEFAULT_RATE_WITH_CLIENTS: ByteCount = ByteCount::mib(256);
 /// The duration of an uncontended fetch, which waits only for round trips and one sync.
 const UNCONTENDED_FETCH_TIME: Duration = Duration::from_millis(20);
 
-/// Maximum pause after a slow fetch. A much slower fetch was waiting for an unreachable node.
+/// Maximum pause after a slow fetch. A fetch that took much longer was probably waiting for an
+/// unreachable node, not competing with clients.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The inputs that determine a node's fetch rate.
@@ -31,8 +32,9 @@ impl FetchThrottle {
         Duration::from_millis(millis)
     }
 
-    /// Returns the pause after fetching `bytes` in the time `took`. A slow fetch was competing with
-    /// clients for disk, network or CPU, so the fetcher pauses for as long as it was delayed.
+    /// Returns the pause after a fetch of `bytes` that lasted `took`. A slow fetch was competing
+    /// with clients for disk, network or CPU, so the fetcher pauses for as long as the fetch was
+    /// delayed.
     pub(super) fn pause_after(self, bytes: ByteCount, took: Duration) -> Duration {
         let waited = took.saturating_sub(UNCONTENDED_FETCH_TIME).min(PAUSE_MAX);
         let for_clients = if self.has_clients { waited } else { Duration::ZERO };

@@ -117,7 +117,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 struct Backoff {
     at: Monotonic,
     wait: Duration,
-    /// The state of the cluster before the fetch failed. The backoff holds only while it is unchanged.
+    /// The state of the cluster before the fetch failed. The backoff applies only while that state
+    /// is unchanged.
     sources: Sources,
 }
 
@@ -339,8 +340,8 @@ impl ExtentFetcher {
         self.backlog_exceeds(partition, 0, |failure| failure.is_none()).await
     }
 
-    /// Returns whether `counts` accepts more than `tolerated` queued extents of `partition`, given the
-    /// result of each extent's last fetch.
+    /// Returns whether more than `tolerated` queued extents of `partition` satisfy the predicate
+    /// `counts`, which receives the failure of each extent's last fetch, if any.
     async fn backlog_exceeds(
         &self,
         partition: Partition,
@@ -527,8 +528,8 @@ impl ExtentFetcher {
         result
     }
 
-    /// Returns how long background work should pause after copying `bytes` in the time `took`. The
-    /// limits are the same as for repair.
+    /// Returns how long background work should pause after a copy of `bytes` that lasted `took`.
+    /// The limits are the same as for repair.
     #[must_use]
     pub fn pause_after_copy(&self, bytes: ByteCount, took: Duration) -> Duration {
         let has_clients = !self.context.coordinator.peers().are_idle();

@@ -18,9 +18,10 @@ use super::wire::ChunkCredit;
 /// read.
 const CREDIT_BATCH_MIN: u32 = 4;
 
-/// Returns the exclusive end of the chunks to request, where `next` is the next expected chunk and
-/// `unrequested` holds the unrequested chunks. Returns `unrequested.start` while the sink has little capacity.
-/// Waits for capacity if `next` itself is unrequested.
+/// Returns the exclusive end of the range of chunks to request. `next` is the next expected chunk,
+/// and `unrequested` is the range of chunks that have not been requested yet. If the sink has
+/// little capacity, the result is `unrequested.start`, which requests nothing. If `next` itself has
+/// not been requested, the call waits for capacity.
 pub(super) async fn credit_limit(next: u32, unrequested: &Range<u32>, sink: &Sink<'_>) -> u32 {
     let least = CREDIT_BATCH_MIN.min(unrequested.end.saturating_sub(unrequested.start));
     let is_idle = unrequested.start <= next;
@@ -51,7 +52,7 @@ impl CreditSender {
     }
 
     /// Returns whether `sink` can accept more chunks, where `next` is the next expected chunk. If
-    /// it can, the caller must call [`CreditSender::tell`].
+    /// it can, the caller must call [`CreditSender::send_credit`].
     pub(super) async fn extend_credit(&mut self, next: u32, sink: &Sink<'_>) -> bool {
         if self.unrequested.is_empty() {
             return false;

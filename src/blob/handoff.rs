@@ -139,9 +139,9 @@ impl<'a> ExtentPusher<'a> {
     }
 
     /// Returns whether this node's fragment is redundant, which is the case if the node has no
-    /// fragment or a replica has an intact copy of the same one. This check is needed because some
-    /// replicas can never rebuild a fragment if the writer crashed before enough fragments were
-    /// sealed.
+    /// fragment or a replica has an intact copy of the same fragment. This check is needed because,
+    /// if the writer crashed before enough fragments were sealed, the other replicas can never
+    /// rebuild theirs.
     async fn is_fragment_redundant(&self, extent: ExtentId, code: Code) -> Result<bool, String> {
         let local = self.context.sealed_record(extent).map_err(|error| error.to_string())?;
         let Some(local) = local else { return Ok(true) };

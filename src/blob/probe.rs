@@ -33,7 +33,7 @@ use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PROBE_EXTENTS_MAX, STALL
 pub struct RoutedExtent {
     /// The extent.
     pub extent: ExtentRef,
-    /// The extent's id, or its object's routing key if it is stored with the object's metadata.
+    /// The extent's id or, for an attached body, its object's routing key.
     pub routing: Bytes,
 }
 

@@ -26,7 +26,7 @@ use super::extent::CHUNK_BYTES;
 /// so that a peer always has chunks to send.
 const LOAN_MAX: u32 = 16;
 
-/// The read-ahead target, as time at the client's current rate.
+/// The read-ahead target: a download buffers as much data as its client consumes in this time.
 const HORIZON: Duration = Duration::from_millis(250);
 
 /// How long a client may take no chunk before its buffer is dropped.
@@ -61,7 +61,7 @@ impl ReadAhead {
     }
 }
 
-/// One download's share of the budget.
+/// One download's share of the read-ahead budget, in chunks.
 struct Loan {
     from_budget: Arc<ReadAhead>,
     own: BudgetUsage,

@@ -42,7 +42,8 @@ pub struct BlobReader {
 }
 
 impl BlobReader {
-    /// Creates a reader whose downloads together buffer at most `read_ahead` bytes. The hot range cache gets half as much.
+    /// Creates a reader whose downloads together buffer at most `read_ahead` bytes. The hot range
+    /// cache may use an additional half of that amount.
     pub(super) fn new(
         context: &Arc<BlobContext>,
         registrar: &ExtentRegistrar,

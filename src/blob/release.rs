@@ -12,8 +12,8 @@ use super::context::BlobContext;
 use super::extent::{BlobWriteParams, ExtentRef, ObjectName, extent_row};
 use super::extent_row::ExtentRow;
 
-/// Permanently marks an extent as deleted in its row `row`. `n` is the replication factor of
-/// `object`.
+/// Permanently marks an extent as deleted by writing a tombstone to `row`. `n` is the replication
+/// factor of `object`.
 ///
 /// # Errors
 /// Returns an error if the write does not reach a quorum of the row's replicas.
@@ -33,7 +33,8 @@ pub(super) async fn free_extent(
     context.coordinator.write(row, write).await.map(drop)
 }
 
-/// Frees, in the background, extents that were written for `bytes` and were never referenced.
+/// Frees, in the background, extents that were written with the parameters `bytes` and were never
+/// referenced.
 pub(super) fn discard_extents(
     context: &Arc<BlobContext>,
     extents: Vec<ExtentRef>,

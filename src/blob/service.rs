@@ -74,9 +74,10 @@ struct Components {
 }
 
 impl Blobs {
-    /// Creates the service. Extents are stored in `segments` and placed by the layout of `coordinator`, and `hook` is
-    /// the write hook of the extent table. All downloads together buffer at most `read_ahead` bytes, and the hot range
-    /// cache gets half as much.
+    /// Creates the service. Extents are stored in `segments` and placed by the layout of
+    /// `coordinator`. `hook` is the write hook of the extent table. All downloads together buffer
+    /// at most `read_ahead` bytes, and the hot range cache may use an additional half of that
+    /// amount.
     #[must_use]
     pub fn new(
         coordinator: Coordinator,
@@ -186,7 +187,8 @@ impl Blobs {
         put_attached(&self.inner.context, &self.inner.late_bodies, bytes, body).await
     }
 
-    /// Permanently marks an extent as deleted in its row `row`. `object` is the object's name and replication factor.
+    /// Permanently marks an extent as deleted by writing a tombstone to `row`. `object` is the
+    /// object's name and replication factor.
     ///
     /// # Errors
     /// Returns an error if the write does not reach a quorum.
@@ -199,7 +201,8 @@ impl Blobs {
         free_extent(&self.inner.context, row, extent, object).await
     }
 
-    /// Frees, in the background, extents that were written for `bytes` and were never referenced.
+    /// Frees, in the background, extents that were written with the parameters `bytes` and were
+    /// never referenced.
     pub(crate) fn discard(&self, extents: Vec<ExtentRef>, bytes: &BlobWriteParams) {
         discard_extents(&self.inner.context, extents, bytes);
     }
@@ -212,7 +215,8 @@ impl Blobs {
         node_used_percent(&self.inner.context).await
     }
 
-    /// Returns a signal that is notified when an extent becomes stranded.
+    /// Returns a signal that is notified when an extent becomes stranded, which means that this
+    /// node could not fetch it or hand it off.
     #[must_use]
     pub fn on_stranded(&self) -> &Arc<Notify> {
         &self.stranded().added

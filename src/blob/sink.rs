@@ -32,8 +32,9 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Waits until the sink can accept `least` chunks, or as many as it will offer for now, and
-    /// returns that number. The capacity is not reserved.
+    /// Waits until the sink can accept `least` chunks, and returns the number that it can accept.
+    /// The result may be smaller if a client is already waiting for data. The capacity is not
+    /// reserved.
     pub(super) async fn capacity(&self, least: u32) -> u32 {
         match self {
             Self::Client(sender) => sender.credit(least).await,

@@ -155,8 +155,8 @@ impl ErasureReader {
         })
     }
 
-    /// Spawns a task that runs [`ErasureReader::data`]. The task reads regardless of the client's
-    /// progress, because unread data in a stream would block other transfers.
+    /// Spawns a task that runs [`ErasureReader::read_data_chunks`]. The task reads regardless of
+    /// the client's progress, because unread data in a stream would block other transfers.
     fn begin_window(
         self: &Arc<Self>,
         chunks: Range<u32>,

@@ -283,9 +283,9 @@ impl FragmentRebuilder {
         }
     }
 
-    /// Returns the number of this node's fragment in response to a peer's query. If `claim`
-    /// precedes this node and has the same fragment, this node switches to another one. A suspect
-    /// fragment is not reported to a rival.
+    /// Returns the number of this node's fragment in response to a peer's query. If the replica in
+    /// `claim` precedes this node and has the same fragment, this node switches to another
+    /// fragment. A suspect fragment is not reported if the query carries a claim.
     pub(in crate::blob) fn report_fragment(
         &self,
         extent: ExtentId,

@@ -1,4 +1,5 @@
-//! Stripe geometry (pure). It maps the chunks of an erasure-coded extent to stripes and fragments.
+//! Stripe geometry. It maps the chunks of an erasure-coded extent to stripes and fragments. The
+//! module performs no I/O.
 //!
 //! A stripe consists of k consecutive data chunks and their parity chunks. Each fragment holds one
 //! chunk of each stripe, and that chunk has the stripe's number. The last stripe may be short. Its
