@@ -64,7 +64,7 @@ pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, 
             builder.with_tls_config(config_with_roots(provider, load_roots(file)?)?)
         }
         Trust::Anyone => {
-            let verifier = Arc::new(Anyone(Arc::clone(&provider)));
+            let verifier = Arc::new(InsecureVerifier(Arc::clone(&provider)));
             let config = ClientConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()?
                 .dangerous()
@@ -108,9 +108,9 @@ fn load_roots(file: &Path) -> Result<RootCertStore, TrustError> {
 /// Verifier for `--insecure`. It accepts any certificate, provided that the server proves
 /// possession of its private key.
 #[derive(Debug)]
-struct Anyone(Arc<CryptoProvider>);
+struct InsecureVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anyone {
+impl ServerCertVerifier for InsecureVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

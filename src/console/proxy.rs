@@ -81,21 +81,21 @@ fn forwarded_request(request: Request, prefix: &str) -> Result<Request, ConsoleE
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query().and_then(|it| it.as_str().strip_prefix(prefix));
     let uri = target.and_then(|target| target.parse::<Uri>().ok());
-    let mut forwarded_request = Request::new(body);
-    *forwarded_request.uri_mut() =
+    let mut forwarded = Request::new(body);
+    *forwarded.uri_mut() =
         uri.ok_or_else(|| ConsoleError::PathNotFound(parts.uri.path().to_owned()))?;
-    *forwarded_request.method_mut() = parts.method;
+    *forwarded.method_mut() = parts.method;
     // Copy only this extension, because the next router would mistake this router's path parameters
     // for its own.
     if let Some(caller) = parts.extensions.get::<crate::http::Caller>() {
-        forwarded_request.extensions_mut().insert(*caller);
+        forwarded.extensions_mut().insert(*caller);
     }
-    let headers = forwarded_request.headers_mut();
+    let headers = forwarded.headers_mut();
     for (name, value) in parts.headers.iter().filter(|(name, _)| is_forwarded(name)) {
         headers.append(name, value.clone());
     }
     headers.insert(header::HOST, HeaderValue::from_static(HOST));
-    Ok(forwarded_request)
+    Ok(forwarded)
 }
 
 fn is_forwarded(name: &HeaderName) -> bool {

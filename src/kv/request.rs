@@ -32,13 +32,13 @@ const UNSUPPORTED_HEADERS: [&str; 7] = [
 ///
 /// # Errors
 /// Returns an access error that names the bucket.
-pub(super) fn check_host(head: &RequestParts) -> Result<(), KvError> {
-    let named = head.host_bucket.as_deref().filter(|name| name.parse::<BucketName>().is_ok());
+pub(super) fn check_host(parts: &RequestParts) -> Result<(), KvError> {
+    let named = parts.host_bucket.as_deref().filter(|name| name.parse::<BucketName>().is_ok());
     let Some(bucket) = named else { return Ok(()) };
     let message = format!(
         "the host {} refers to the S3 bucket '{bucket}'; use another host name of the node for \
          the key-value API",
-        head.host
+        parts.host
     );
     Err(KvError::new(Kind::AccessDenied, message))
 }
@@ -47,9 +47,9 @@ pub(super) fn check_host(head: &RequestParts) -> Result<(), KvError> {
 ///
 /// # Errors
 /// Returns an error that names the first such parameter or header.
-pub(super) fn check(operation: Operation, head: &RequestParts) -> Result<(), KvError> {
+pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), KvError> {
     let known = operation.parameters();
-    for (name, _) in &head.query.pairs {
+    for (name, _) in &parts.query.pairs {
         if !known.contains(&name.as_str()) && !name.starts_with("X-Amz-") {
             let message = format!(
                 "{} does not support the parameter '{name}'; supported parameters: {}",
@@ -58,33 +58,33 @@ pub(super) fn check(operation: Operation, head: &RequestParts) -> Result<(), KvE
             );
             return Err(KvError::new(Kind::InvalidRequest, message));
         }
-        if head.query.pairs.iter().filter(|(other, _)| other == name).count() > 1 {
+        if parts.query.pairs.iter().filter(|(other, _)| other == name).count() > 1 {
             let message = format!("the parameter '{name}' is specified more than once");
             return Err(KvError::new(Kind::InvalidRequest, message));
         }
     }
-    // A request for an empty key has the path `BUCKET/`. So does a request for the key `.`, because
-    // many HTTP libraries normalize paths. The client must not mistake a listing for the value of
-    // that key.
+    // A request for an empty key has the path `BUCKET/`, and so does a request for the key `.`,
+    // because many HTTP libraries normalize paths. Reject such a request, so that the client does
+    // not mistake a listing for the value of that key.
     let is_scan_parameter =
         |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
-    let wants_list = || head.query.pairs.iter().any(|(name, _)| is_scan_parameter(name));
-    if operation == Operation::Scan && head.path.ends_with('/') && !wants_list() {
+    let wants_list = || parts.query.pairs.iter().any(|(name, _)| is_scan_parameter(name));
+    if operation == Operation::Scan && parts.path.ends_with('/') && !wants_list() {
         let message =
             "the key must not be empty; to list keys, omit the slash after the bucket name";
         return Err(KvError::new(Kind::InvalidKey, message));
     }
-    let encoded = head.header("content-encoding").is_some_and(|coding| coding != "identity");
-    let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| head.headers.contains_key(**name));
+    let encoded = parts.header("content-encoding").is_some_and(|coding| coding != "identity");
+    let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| parts.headers.contains_key(**name));
     if let Some(name) = unsupported.copied().or(encoded.then_some("content-encoding")) {
         let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));
     }
-    if head.headers.contains_key(IF_NONE_MATCH) && operation != Operation::Put {
+    if parts.headers.contains_key(IF_NONE_MATCH) && operation != Operation::Put {
         let message = format!("{} does not support the header {IF_NONE_MATCH}", operation.name());
         return Err(KvError::new(Kind::NotImplemented, message));
     }
-    if head.headers.contains_key(CONTEXT)
+    if parts.headers.contains_key(CONTEXT)
         && !matches!(operation, Operation::Put | Operation::Delete)
     {
         let message = format!("{} does not support the header {CONTEXT}", operation.name());
@@ -108,17 +108,17 @@ pub(super) fn key(text: &str) -> Result<Key, KvError> {
 /// # Errors
 /// Returns an error if the level is invalid for the bucket, or if `r` or `w` exceeds the
 /// replication factor.
-pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level, KvError> {
+pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level, KvError> {
     if bucket.settings.kv == KvMode::Strong {
-        return strong_level(head);
+        return strong_level(parts);
     }
     let default_level = match bucket.level {
         Level::Strict | Level::Strong => Level::Quorum,
         level => level,
     };
-    let number = |name: &str| parse_replica_count(head, name, bucket.n);
+    let number = |name: &str| parse_replica_count(parts, name, bucket.n);
     let (r, w) = (number("r")?, number("w")?);
-    let Some(text) = head.query.get("level") else {
+    let Some(text) = parts.query.get("level") else {
         let replicas = usize::from(bucket.n);
         let default_level = r.map_or(default_level, |r| default_level.with_reads(r, replicas));
         return Ok(w.map_or(default_level, |w| default_level.with_writes(w, replicas)));
@@ -143,9 +143,9 @@ pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level,
 }
 
 /// Returns `Level::Strong`, the only level that a bucket in strong mode allows.
-fn strong_level(head: &RequestParts) -> Result<Level, KvError> {
+fn strong_level(parts: &RequestParts) -> Result<Level, KvError> {
     let requested =
-        ["level", "r", "w"].into_iter().filter_map(|name| Some((name, head.query.get(name)?)));
+        ["level", "r", "w"].into_iter().filter_map(|name| Some((name, parts.query.get(name)?)));
     match requested.into_iter().find(|requested| *requested != ("level", "strong")) {
         None => Ok(Level::Strong),
         Some((name, requested)) => {
@@ -158,8 +158,8 @@ fn strong_level(head: &RequestParts) -> Result<Level, KvError> {
     }
 }
 
-fn parse_replica_count(head: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError> {
-    let Some(text) = head.query.get(name) else { return Ok(None) };
+fn parse_replica_count(parts: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError> {
+    let Some(text) = parts.query.get(name) else { return Ok(None) };
     let number = text.parse::<u8>().ok().filter(|number| *number > 0).ok_or_else(|| {
         KvError::new(
             Kind::InvalidLevel,
@@ -182,12 +182,12 @@ fn too_many_replicas(requested: u8, n: u8) -> KvError {
 /// Returns an error if the context was not issued for this key, or if the precondition is invalid
 /// or unsupported in this bucket.
 pub(super) fn base(
-    head: &RequestParts,
+    parts: &RequestParts,
     bucket: &BucketRecord,
     key: &Key,
 ) -> Result<KvBase, KvError> {
-    let context = context(head, bucket, key)?;
-    let Some(if_none_match) = head.header(IF_NONE_MATCH) else {
+    let context = context(parts, bucket, key)?;
+    let Some(if_none_match) = parts.header(IF_NONE_MATCH) else {
         return Ok(context.into());
     };
     if bucket.settings.kv != KvMode::Strong {
@@ -203,17 +203,17 @@ pub(super) fn base(
 }
 
 fn context(
-    head: &RequestParts,
+    parts: &RequestParts,
     bucket: &BucketRecord,
     key: &Key,
 ) -> Result<Option<CausalContext>, KvError> {
-    let Some(value) = head.headers.get(CONTEXT) else { return Ok(None) };
+    let Some(value) = parts.headers.get(CONTEXT) else { return Ok(None) };
     let invalid = |reason: String| KvError::new(Kind::InvalidContext, reason);
     let text = value
         .to_str()
         .map_err(|_| invalid("the x-quorate-context header is not valid ASCII".into()))?
         .trim();
-    if head.headers.get_all(CONTEXT).iter().count() > 1 {
+    if parts.headers.get_all(CONTEXT).iter().count() > 1 {
         return Err(invalid("the x-quorate-context header is specified more than once".into()));
     }
     CausalContext::decode(text, &kv_context_scope(bucket, key))
@@ -233,7 +233,7 @@ mod tests {
     use crate::registry::settings::{BucketSettings, KvMode};
     use crate::replication::Level;
 
-    fn head(uri: &str, headers: &[(&str, &str)]) -> RequestParts {
+    fn parts(uri: &str, headers: &[(&str, &str)]) -> RequestParts {
         let mut request = http::Request::get(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -246,10 +246,10 @@ mod tests {
         let roots = ["example.org".to_owned(), "s3.example.org".to_owned()];
         let is_accepted = |host: &str| {
             let request = http::Request::get("/kv/v1/b/k").header("host", host).body(()).unwrap();
-            let head = RequestParts::parse(request.into_parts().0, |host| {
+            let parts = RequestParts::parse(request.into_parts().0, |host| {
                 bucket_of_host(host, &roots, |name| name == "photos")
             });
-            check_host(&head.unwrap()).is_ok()
+            check_host(&parts.unwrap()).is_ok()
         };
 
         assert!(!is_accepted("photos.s3.example.org:9004") && !is_accepted("photos.example.org"));
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn default_level_is_the_bucket_level_with_quorum_for_strict() {
-        let plain = head("/kv/v1/b/k", &[]);
+        let plain = parts("/kv/v1/b/k", &[]);
 
         assert_eq!(level(&plain, &BucketRecord::example(Level::Strict)).unwrap(), Level::Quorum);
         assert_eq!(level(&plain, &BucketRecord::example(Level::All)).unwrap(), Level::All);
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn strong_level_is_required_in_strong_mode_and_rejected_otherwise() {
         let of =
-            |query: &str, bucket: &BucketRecord| level(&head(&format!("/k?{query}"), &[]), bucket);
+            |query: &str, bucket: &BucketRecord| level(&parts(&format!("/k?{query}"), &[]), bucket);
 
         let strong = strong();
         assert_eq!(of("", &strong).unwrap(), Level::Strong);
@@ -299,7 +299,7 @@ mod tests {
     fn if_none_match_requires_strong_mode() {
         let name = key("k").unwrap();
         let of = |value: &'static str, bucket: &BucketRecord| {
-            base(&head("/k", &[("if-none-match", value)]), bucket, &name)
+            base(&parts("/k", &[("if-none-match", value)]), bucket, &name)
         };
 
         let strong = strong();
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn request_specifies_either_a_level_or_r_and_w() {
         let of = |query: &str| {
-            level(&head(&format!("/k?{query}"), &[]), &BucketRecord::example(Level::Quorum))
+            level(&parts(&format!("/k?{query}"), &[]), &BucketRecord::example(Level::Quorum))
         };
 
         assert_eq!(of("level=all").unwrap(), Level::All);
@@ -327,7 +327,7 @@ mod tests {
     #[test]
     fn unsupported_parameters_and_headers_are_rejected() {
         let of = |operation, uri: &str, headers: &[(&str, &str)]| {
-            check(operation, &head(uri, headers)).err().map(|error| error.kind)
+            check(operation, &parts(uri, headers)).err().map(|error| error.kind)
         };
 
         assert_eq!(of(Operation::Get, "/k?r=1", &[]), None);
@@ -346,7 +346,7 @@ mod tests {
 
     #[test]
     fn empty_key_is_not_treated_as_a_scan() {
-        let of = |uri: &str| check(Operation::Scan, &head(uri, &[])).err().map(|error| error.kind);
+        let of = |uri: &str| check(Operation::Scan, &parts(uri, &[])).err().map(|error| error.kind);
 
         assert_eq!(of("/kv/v1/b/"), Some(Kind::InvalidKey));
         assert_eq!(of("/kv/v1/b/?level=all&X-Amz-Date=1"), Some(Kind::InvalidKey));
@@ -359,10 +359,10 @@ mod tests {
         let (here, name) = (BucketRecord::example(Level::Quorum), key("k").unwrap());
         let given = CausalContext { time: HybridTime(7), ..CausalContext::default() };
         let text = given.encode(&kv_context_scope(&here, &name)).unwrap();
-        let with = |text: &str| head("/k", &[("x-quorate-context", text)]);
+        let with = |text: &str| parts("/k", &[("x-quorate-context", text)]);
 
         assert_eq!(base(&with(&text), &here, &name).unwrap(), KvBase::Seen(given));
-        assert_eq!(base(&head("/k", &[]), &here, &name).unwrap(), KvBase::Anything);
+        assert_eq!(base(&parts("/k", &[]), &here, &name).unwrap(), KvBase::Anything);
         let other = key("other").unwrap();
         for result in [
             base(&with(&text), &here, &other),

@@ -7,7 +7,7 @@ use http::StatusCode;
 use crate::auth;
 use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
 use crate::registry::{
-    BucketName, CreateBucket as Wanted, ObjectLocking, OwnerId, Registry, RegistryError,
+    BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
 };
 use crate::replication::Level;
 use crate::s3::body::{UnreadBody, read_document};
@@ -101,7 +101,7 @@ impl CreateBucket {
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
-        let requested = Wanted {
+        let requested = BucketRequest {
             name: name.clone(),
             owner,
             level: chosen,
