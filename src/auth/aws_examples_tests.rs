@@ -215,8 +215,8 @@ fn each_failure_returns_the_aws_error_code() {
     }
 }
 
-/// Returns whether an empty PUT is accepted when it arrives with the headers `received`. `signature`
-/// was computed over the `signed` headers with botocore's algorithm.
+/// Returns whether an empty PUT is accepted when it arrives with the headers `received`.
+/// `signature` was computed over the `signed` headers with botocore's algorithm.
 fn put_through_proxy(signed: &str, signature: &str, received: &[(&str, &str)]) -> bool {
     let signed = format!("{signed}x-amz-content-sha256;x-amz-date");
     let put = http::Request::put("/test.txt")

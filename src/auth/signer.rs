@@ -96,8 +96,8 @@ impl Signer {
     }
 
     /// Presigns a GET of `target`, an encoded path with an optional query, on `host`. Returns
-    /// `target` with a signature that is valid for `lifetime`, or `None` if the arguments do not form a
-    /// valid request.
+    /// `target` with a signature that is valid for `lifetime`, or `None` if the arguments do not
+    /// form a valid request.
     pub(crate) fn presign(
         &self,
         host: &str,

@@ -40,8 +40,8 @@ pub use trust::{Trust, TrustError};
 #[doc(hidden)]
 pub use crate::aliases::client::*;
 
-/// Idle time after which a connection is no longer reused. If a node was killed, the packet that
-/// closes the connection may have been lost.
+/// Idle time after which a connection is no longer reused. It is short because the client may never
+/// learn that a killed node has closed the connection.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Authentication method for requests.
@@ -129,8 +129,8 @@ where
     /// Sends a request and waits for the complete response, up to the client's timeout.
     ///
     /// # Errors
-    /// Returns [`TransportError`] if no complete response arrives. A response with an error status is
-    /// returned as `Ok`.
+    /// Returns [`TransportError`] if no complete response arrives. A response with an error status
+    /// is returned as `Ok`.
     pub async fn ask(
         &self,
         endpoint: &Endpoint,
@@ -145,8 +145,8 @@ where
     /// Sends a request and waits for the response headers, without a timeout.
     ///
     /// # Errors
-    /// Returns [`TransportError`] if the request is invalid or the connection fails before the headers
-    /// arrive.
+    /// Returns [`TransportError`] if the request is invalid or the connection fails before the
+    /// headers arrive.
     pub async fn send(
         &self,
         endpoint: &Endpoint,

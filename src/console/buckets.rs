@@ -35,7 +35,8 @@ pub(super) struct BucketView {
     quota: Quota,
     /// Current usage. It is returned for a single bucket but not in listings.
     holds: Option<StorageAmount>,
-    /// Present whenever `holds` is.
+    /// The bucket's incomplete multipart uploads. Like `holds`, this is returned only for a single
+    /// bucket.
     open_uploads: Option<OpenUploads>,
     /// Name of the credential that signs the session's requests, or `None` if no credential has
     /// access.

@@ -33,11 +33,11 @@ struct ReadState {
     is_started: bool,
     /// Whether the last byte was read.
     is_done: bool,
-    /// The unread rest of the body, if the service dropped the body early.
+    /// The unread remainder of the body, if the service dropped the body early.
     unread: Option<Incoming>,
 }
 
-/// A handle that tracks one request body and drains its unread rest.
+/// A handle that tracks one request body and drains its unread remainder.
 pub(super) struct BodyDrain {
     reading: Arc<Mutex<ReadState>>,
     version: Version,
@@ -61,12 +61,12 @@ impl BodyDrain {
         (wrapped, Self { reading, version, expects_continue })
     }
 
-    /// Drains the rest of the body if it is short. Otherwise, it adds `Connection: close` to an
+    /// Drains the remainder of the body if it is short. Otherwise, adds `Connection: close` to an
     /// HTTP/1 response.
     pub(super) async fn finish(self, response: &mut Response<Body>, clock: &dyn Clock) {
         let ReadState { is_started, is_done, unread } = std::mem::take(&mut *self.reading.lock());
-        // A client that is still waiting for `100 Continue` could mistake the next response for it,
-        // so the connection cannot be reused.
+        // A client that is still waiting for `100 Continue` could mistake the next response for
+        // permission to send its body, so the connection cannot be reused.
         let can_reuse = match unread {
             _ if self.expects_continue && !is_started => false,
             Some(unread) => discard(unread, clock).await,
@@ -97,7 +97,7 @@ async fn discard(mut body: Incoming, clock: &dyn Clock) -> bool {
     timeout_at(clock, clock.monotonic() + DRAIN_TIMEOUT, reading).await.flatten().is_some()
 }
 
-/// A request body that hands its unread rest to the [`BodyDrain`] when the service drops it.
+/// A request body that passes its unread remainder to the [`BodyDrain`] when the service drops it.
 struct RecoverableBody {
     body: Option<Incoming>,
     reading: Arc<Mutex<ReadState>>,

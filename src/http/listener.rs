@@ -95,7 +95,8 @@ pub struct Listener {
     tls: Option<Tls>,
 }
 
-/// Like `TcpListener::bind`, but `[::]` includes IPv4 whatever `net.ipv6.bindv6only` is set to.
+/// Binds a socket like `TcpListener::bind`, except that `[::]` always includes IPv4, regardless of
+/// `net.ipv6.bindv6only`.
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.is_ipv6() && address.ip().is_unspecified() {

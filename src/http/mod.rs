@@ -9,18 +9,18 @@
 //! 3. Shutdown lets in-flight requests finish until the grace period ends. No request runs after
 //!    that.
 //!
-//! Like `env`, this module is a boundary to the operating system: the frontends leave all access to
-//! sockets and certificate files to it. It does not interpret requests, except to recognize health
-//! checks and to determine the length of a body.
+//! Like `env`, this module is a boundary to the operating system: the frontends never access
+//! sockets or certificate files themselves. The module does not interpret requests, except to
+//! recognize health checks and to determine the length of a body.
 //!
 //! # Failure cases
 //! - *A client stops reading.* Writes block, and `stall` closes the connection.
 //! - *An HTTP/2 client acknowledges pings but reads no response data.* No write blocks in this
-//!   case. `answers` tracks the unsent data and resets the stream.
+//!   case. `responses` tracks the unsent data and resets the stream.
 //! - *Such a client reconnects repeatedly.* Any client can obtain a small response, so small
-//!   responses do not occupy request slots (`requests`).
+//!   responses do not occupy request slots (`request_limiter`).
 //! - *A response is ready before the request body has arrived.* The server either drains the body
-//!   first or sends `Connection: close` (`remainder`).
+//!   first or sends `Connection: close` (`drain`).
 
 pub(crate) mod admission;
 mod bulk;

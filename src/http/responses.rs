@@ -32,8 +32,8 @@ use super::bulk::{BulkGuard, BulkState};
 use super::request_limiter::response_length;
 use crate::env::{Clock, Monotonic};
 
-/// Minimum read rate when request slots are scarce. Each multiple of this many bytes allows the
-/// client one more second of waiting time.
+/// Minimum read rate in bytes per second when request slots are scarce. The client gains one second
+/// of waiting time for each such amount that it reads.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 /// Request slots count as scarce when fewer than this many are free.
 const FREE_SLOTS_MIN: usize = 64;
@@ -147,7 +147,7 @@ struct SendState {
     last_progress: Monotonic,
     /// Total bytes written.
     written: u64,
-    /// Total time that unsent data has waited for the client, up to `moved`.
+    /// Total time that unsent data has waited for the client, up to `last_progress`.
     waited: Duration,
     /// The task to wake when `unsent` drops below [`UNSENT_MAX`].
     waker: Option<Waker>,

@@ -140,9 +140,9 @@ impl Tls {
         }
     }
 
-    /// Loads `cert.pem` and `key.pem` from the directory `directory`. If either is missing, it first
-    /// generates a self-signed certificate for `localhost`, `127.0.0.1`, `::1` and `names`. The
-    /// files are saved so that clients can be configured to trust `cert.pem`.
+    /// Loads `cert.pem` and `key.pem` from `directory`. If either file is missing, first generates
+    /// a self-signed certificate for `localhost`, `127.0.0.1`, `::1` and `names`. The files are
+    /// saved so that clients can be configured to trust `cert.pem`.
     ///
     /// # Errors
     /// Returns a [`TlsError`] if the files cannot be written or loaded.

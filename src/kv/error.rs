@@ -74,8 +74,8 @@ pub(crate) struct KvError {
     pub(crate) kind: Kind,
     /// The human-readable description.
     pub(crate) message: Cow<'static, str>,
-    /// Whether the failed operation may have taken effect; `None` if the question does not apply
-    /// (I9).
+    /// Whether the failed operation may have taken effect (I9). It is `None` for errors where this
+    /// does not matter.
     pub(crate) outcome: Option<Outcome>,
     /// The causal context of a deleted key's tombstones, or of a key that has undecryptable values.
     pub(crate) context: Option<String>,

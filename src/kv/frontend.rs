@@ -101,7 +101,8 @@ impl KvFrontend {
             reply = without_body(reply);
         }
         response::set_header(&mut reply, "x-request-id", &id);
-        // Caches may store responses that lack this header, and browsers store a 300 indefinitely.
+        // Without this header, caches may store the response, and browsers store a 300 response
+        // indefinitely.
         response::set_header(&mut reply, "cache-control", "no-store");
         record_metrics(name, reply.status(), self.shared.clock.monotonic().since(started));
         reply
@@ -276,5 +277,5 @@ fn record_metrics(operation: &'static str, status: StatusCode, time: Duration) {
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();
     metrics::LATENCY.with_label_values(&[operation]).observe(time.as_secs_f64());
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    tracing::debug!(operation, status = status.as_u16(), micros, "answered");
+    tracing::debug!(operation, status = status.as_u16(), micros, "request completed");
 }

@@ -62,7 +62,8 @@ pub(super) fn served(reply: &mut KvResponse, served: ServiceLevel) {
     }
 }
 
-/// Formats a dot as node, boot, stint and counter, such as `2f1c….3.17:2`.
+/// Formats a dot as `NODE.BOOT.STINT:COUNTER`, such as `2f1c….3.17:2`. The part before the colon
+/// identifies the actor.
 pub(super) fn format_dot(dot: Dot) -> String {
     let actor = dot.actor;
     format!("{}.{}.{}:{}", actor.node, actor.boot, actor.stint, dot.counter)

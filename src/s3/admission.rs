@@ -42,7 +42,8 @@ impl Admission {
         let pool = |capacity: usize, total_max| PermitPool::new(capacity - capacity / 4, total_max);
         Self {
             forms: Semaphore::new((requests_max / REQUESTS_PER_FORM).max(1)),
-            // The listener limits the total number of requests, and the catalog that of bodies.
+            // The listener limits the total number of requests, and the catalog limits the total
+            // number of bodies.
             uploads: pool(requests_max, usize::MAX),
             large_bodies: pool(bodies_max, usize::MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),

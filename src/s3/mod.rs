@@ -2,21 +2,22 @@
 //! S3 responses.
 //!
 //! # Request path
-//! 1. `front` receives the request. `request` parses and routes it, and `crate::auth` verifies its
-//!    signature.
+//! 1. `frontend` receives the request. `request` parses and routes it, and `crate::auth` verifies
+//!    its signature.
 //! 2. `operation` parses the parameters of the selected operation.
 //! 3. `access` authorizes the operation, and `admission` applies the per-caller limits.
 //! 4. The handler in `ops` reads the `body`, calls the catalog, and builds a `reply` or an `error`.
 //!
 //! `features` and `xml` contain the protocol code that several operations share. `form` implements
 //! browser uploads, and `endpoints` serves the requests on the S3 port that are not S3 operations.
+//! In this module, a *document* is an XML or JSON body, as opposed to object data.
 //!
 //! # Invariants
 //! 1. A request with an invalid signature is rejected, and a request without a signature is
-//!    anonymous. Every operation on a bucket goes through `authorize::authorize`: handlers obtain
+//!    anonymous. Every operation on a bucket goes through `access::authorize`: handlers obtain
 //!    buckets and objects only from its result.
-//! 2. An unsupported header, condition or sub-resource is rejected, never ignored (`headers`,
-//!    `router`).
+//! 2. An unsupported header, condition or sub-resource is rejected, never ignored
+//!    (`request::headers`, `request::router`).
 //! 3. A body is polled only after its request has been authenticated and authorized, so a client
 //!    that waits for `100 Continue` is rejected before it sends the body. The only exception is the
 //!    fields of a browser form, which contain the signature. An object body is never buffered in

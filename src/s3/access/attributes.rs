@@ -142,13 +142,13 @@ impl KnownConditionKeys<'_> {
     }
 }
 
-/// Converts an optional string into a known condition key with zero or one values.
+/// Returns the values of a known condition key: one value for `Some`, and an empty list for `None`.
 fn known_values(text: Option<&str>) -> Option<Vec<String>> {
     Some(text.map(str::to_owned).into_iter().collect())
 }
 
-/// Works like [`known_values`] for a client-supplied value. An oversized value counts as unknown, so it
-/// cannot grant access.
+/// Works like [`known_values`] for a client-supplied value. An oversized value counts as unknown,
+/// so it cannot grant access.
 fn client_values(text: Option<&str>) -> Option<Vec<String>> {
     match text {
         Some(text) if text.len() > COMPARED_BYTES_MAX => None,

@@ -219,7 +219,7 @@ impl AccessContext {
         if self.allows(action, object) { Ok(()) } else { Err(Code::AccessDenied.into()) }
     }
 
-    /// Rejects a request that no object or key could make permissible.
+    /// Rejects a request that would be denied for every object and key.
     fn check_early(&self, action: Action, pending: PendingCheck) -> Result<(), S3Error> {
         // An entry of the document may specify a version, which requires a different action.
         let of_version = pending == PendingCheck::ByKey
@@ -277,8 +277,8 @@ impl Permit {
         }
     }
 
-    /// Returns the bucket for looking up the object. The result must pass [`Permit::judge`] before
-    /// any information about it is returned to the caller.
+    /// Returns the bucket for looking up the object. The object must pass [`Permit::check_object`]
+    /// before any information about it is returned to the caller.
     pub(crate) fn bucket_for_lookup(&self) -> &Arc<BucketRecord> {
         &self.context.bucket
     }

@@ -38,8 +38,8 @@ impl Access {
         let found = catalog.head_object(permit.bucket_for_lookup(), key, permit.version()).await;
         match found.map_err(S3Error::from) {
             Ok((record, _)) => permit.check_object(&record.settings),
-            // A missing object needs no protection. The operation reports it itself, as it does for
-            // a retried request.
+            // A missing object reveals nothing. The operation handles that case itself, and it also
+            // occurs when a request is retried.
             Err(error) if matches!(error.status().as_u16(), 404 | 405) => Ok(()),
             Err(error) => Err(error),
         }
@@ -65,7 +65,7 @@ impl Permit {
     /// Opens an object for reading and checks the permit against its record.
     ///
     /// # Errors
-    /// Returns the same errors as [`Permit::head`].
+    /// Returns the same errors as [`Permit::read_record`].
     pub(crate) async fn open(&self, catalog: &Catalog, key: &Key) -> Result<ObjectReader, S3Error> {
         let found = catalog.get_object(self.bucket_for_lookup(), key, self.version()).await;
         let reader = found.map_err(|error| self.map_lookup_error(error))?;
@@ -77,7 +77,7 @@ impl Permit {
     /// do so.
     ///
     /// # Errors
-    /// Returns the same errors as [`Permit::head`], or the error from `change`.
+    /// Returns the same errors as [`Permit::read_record`], or the error from `change`.
     pub(crate) async fn change_settings(
         &self,
         catalog: &Catalog,
@@ -90,12 +90,12 @@ impl Permit {
     }
 
     /// Replaces the headers of an object and applies `change` to its settings. The caller must be
-    /// allowed to read the object's data, because the resulting owner can read it. Returns `None`
-    /// if the bucket configuration has changed, in which case the data must be copied, possibly
-    /// into a new version.
+    /// allowed to read the object's data, because the caller may become the object's owner. Returns
+    /// `None` if the bucket configuration has changed. The data must then be copied, possibly into
+    /// a new version.
     ///
     /// # Errors
-    /// Returns the same errors as [`Permit::change`].
+    /// Returns the same errors as [`Permit::change_settings`].
     pub(crate) async fn replace_headers(
         &self,
         catalog: &Catalog,
@@ -128,7 +128,7 @@ impl Permit {
     /// Replaces the tags of an object.
     ///
     /// # Errors
-    /// Returns the same errors as [`Permit::change`].
+    /// Returns the same errors as [`Permit::change_settings`].
     pub(crate) async fn set_tags(
         &self,
         catalog: &Catalog,
@@ -143,7 +143,7 @@ impl Permit {
     /// Applies `change` to the retention and legal hold of an object.
     ///
     /// # Errors
-    /// Returns the same errors as [`Permit::change`].
+    /// Returns the same errors as [`Permit::change_settings`].
     pub(crate) async fn lock(
         &self,
         catalog: &Catalog,

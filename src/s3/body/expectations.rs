@@ -29,7 +29,7 @@ pub(crate) enum BodyKind {
 pub(crate) struct BodyExpectations {
     /// The length in bytes, excluding chunk framing.
     pub(crate) length: Option<u64>,
-    /// The MD5 from `BodyKind-MD5`.
+    /// The MD5 from `Content-MD5`.
     pub(crate) md5: Option<[u8; 16]>,
     /// The decoded checksum from an `x-amz-checksum-*` header.
     pub(crate) checksum: Option<(ChecksumAlgorithm, Vec<u8>)>,
@@ -45,7 +45,7 @@ impl BodyExpectations {
     /// Parses the expectations from the headers of `request`.
     ///
     /// # Errors
-    /// Returns `MissingContentLength`, `InvalidDigest` for a malformed `BodyKind-MD5`, or
+    /// Returns `MissingContentLength`, `InvalidDigest` for a malformed `Content-MD5`, or
     /// `InvalidRequest` for malformed or conflicting checksums.
     pub(crate) fn from_request(
         request: &Request,
@@ -75,8 +75,8 @@ impl BodyExpectations {
     }
 
     /// Rejects a request if the checksum named by `x-amz-sdk-checksum-algorithm` is missing or uses
-    /// another algorithm. If the checksum was lost in transit, the client must not take a success
-    /// response as verification.
+    /// another algorithm. Otherwise, a client whose checksum was lost in transit would wrongly
+    /// assume that the body had been verified.
     fn check_sdk_algorithm(&self, request: &Request, kind: BodyKind) -> Result<(), S3Error> {
         let Some(text) = request.header("x-amz-sdk-checksum-algorithm") else { return Ok(()) };
         let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
@@ -84,7 +84,7 @@ impl BodyExpectations {
         if named.is_none() || self.compute.iter().any(|declared| Some(*declared) != named) {
             return reject("Value for x-amz-sdk-checksum-algorithm header is invalid.");
         }
-        // The JavaScript SDK sends an MD5 checksum in `BodyKind-MD5`.
+        // The JavaScript SDK sends an MD5 checksum in `Content-MD5`.
         let uses_content_md5 = named == Some(ChecksumAlgorithm::Md5) && self.md5.is_some();
         let is_required = match kind {
             BodyKind::Bytes => true,

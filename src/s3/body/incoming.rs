@@ -24,8 +24,8 @@ use crate::s3::metrics;
 
 /// Maximum time for which a client may send no data.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum upload rate. Each multiple of this many bytes allows the client one more second of
-/// waiting time, so a trickling client cannot hold its slot indefinitely.
+/// Minimum upload rate in bytes per second. The client gains one second of waiting time for each
+/// such amount that it sends, so a very slow client cannot hold its slot indefinitely.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
 /// Timeout for receiving a complete document. It also limits how stale the earlier authorization

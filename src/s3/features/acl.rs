@@ -161,7 +161,7 @@ pub(crate) fn check_grantees(
 ///
 /// # Errors
 /// Returns `AccessControlListNotSupported` if the bucket has ACLs disabled, or an error from
-/// [`RequestedAcl::list`].
+/// [`RequestedAcl::resolve`].
 pub(crate) fn new_object_owner_and_acl(
     requested: &RequestedAcl,
     bucket: &BucketRecord,

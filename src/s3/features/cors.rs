@@ -98,8 +98,8 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
     request.method == Method::OPTIONS
 }
 
-/// Responds to a preflight request. [`add_headers`] adds the CORS headers afterwards, as it does for
-/// every response.
+/// Responds to a preflight request. [`add_headers`] adds the CORS headers afterwards, as it does
+/// for every response.
 ///
 /// # Errors
 /// Returns `BadRequest` if the origin or method is missing, `NoSuchBucket`, or `AccessForbidden` if

@@ -183,11 +183,11 @@ pub(crate) async fn for_new_object(
     for_copy(call, key, None).await
 }
 
-/// Works like [`new`] for a copy whose source has the encryption `source`. A copy of an encrypted
-/// object is always encrypted.
+/// Works like [`for_new_object`] for a copy whose source has the encryption `source`. A copy of an
+/// encrypted object is always encrypted.
 ///
 /// # Errors
-/// Returns the same errors as [`new`].
+/// Returns the same errors as [`for_new_object`].
 pub(crate) async fn for_copy(
     call: &Call,
     key: &Key,

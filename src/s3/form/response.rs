@@ -38,7 +38,8 @@ impl FormResponse {
         })
     }
 
-    /// Converts `response`, the response to the PutObject request `put`, into the response to the form.
+    /// Converts `response`, the response to the PutObject request `put`, into the response to the
+    /// form.
     pub(crate) fn render(self, put: &Request, mut response: Reply) -> Reply {
         let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
         let etag = etag.unwrap_or_default().to_owned();

@@ -122,8 +122,8 @@ impl DeleteBucketLifecycle {
     }
 }
 
-/// Adds the headers that report when, and by which rule, an upload will be aborted. `upload` is its
-/// key and its creation time.
+/// Adds the headers that report when, and by which rule, an upload will be aborted. `upload` holds
+/// the key and the creation time of the upload.
 pub(super) fn add_abort_headers(
     reply: &mut Reply,
     bucket: &BucketRecord,

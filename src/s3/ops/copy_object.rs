@@ -138,9 +138,9 @@ impl CopyObject {
         let owned_call = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
         let work = run_copy(call.clone(), reader.head.size, async move {
-            // Decide whether the metadata can be replaced without copying the data. A sloppy bucket
-            // never shares data: two writes that reference the same extent could both be superseded
-            // and later reappear, so only one write may reference each extent.
+            // Decide whether the metadata can be replaced without copying the data. In a bucket
+            // with a sloppy quorum, only one write may reference each extent, because a superseded
+            // write can reappear later.
             let class = self.class.unwrap_or(owned_call.bucket()?.settings.class);
             let reuses_data = is_self_copy
                 && reader.head.class == class

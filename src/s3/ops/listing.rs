@@ -196,7 +196,8 @@ pub(super) fn write_object_fields(xml: &mut Xml, record: &ObjectRecord) {
 }
 
 /// Writes the metadata and tags of an object, which the MinIO client uses for searches. Permission
-/// to list does not imply permission to read, so each is omitted unless the caller may read it.
+/// to list does not imply permission to read, so the metadata and the tags are included only if the
+/// caller may read them.
 pub(super) fn write_metadata_and_tags(xml: &mut Xml, record: &ObjectRecord, call: &Call) {
     let Ok(permit) = call.access.read_permit(record.key.as_str(), None) else { return };
     if permit.check_object(&record.settings).is_ok() {

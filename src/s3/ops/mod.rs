@@ -2,8 +2,8 @@
 //! renders the response.
 //!
 //! # Invariants
-//! 1. `parse` reads everything that the operation needs from the request line and headers. `run`
-//!    performs no check that could have rejected the request before the body was polled.
+//! 1. `parse` reads everything that the operation needs from the request line and headers. Every
+//!    check that does not depend on the body runs before the body is polled.
 //! 2. Handlers obtain buckets and objects only from the `Access` of their call.
 
 pub(crate) mod abort_upload;

@@ -91,8 +91,8 @@ impl PutObjectRetention {
         if let Some(retention) = retention {
             lock_headers::check_date(retention, now)?;
         }
-        // Use the conservative lock clock, so that the current retention never appears to expire
-        // early.
+        // `time_for_locks` returns a conservative time, so the current retention never appears to
+        // expire early.
         let now = call.catalog().time_for_locks()?;
         let bypass = lock_headers::bypass(&call, self.0.as_str(), permit.version());
         let change = move |lock: ObjectLock| lock.retained(retention, bypass, now);

@@ -83,11 +83,11 @@ pub(super) fn parse_ownership(name: &str) -> Option<Ownership> {
     NAMES.into_iter().find(|(other, _)| *other == name).map(|(_, ownership)| ownership)
 }
 
-/// Checks that `ownership` does not disable an ACL that grants access to other accounts, which
-/// would silently lose that access.
+/// Checks that `ownership` does not disable an ACL that grants access to other accounts. Those
+/// accounts would otherwise lose their access silently.
 ///
 /// # Errors
-/// Returns `InvalidBucketAclWithObjectOwnership` if it does.
+/// Returns `InvalidBucketAclWithObjectOwnership` if the two settings conflict.
 pub(super) fn check_acl_compatible(
     ownership: Ownership,
     acl: Option<&Acl>,

@@ -37,8 +37,8 @@ pub(crate) enum LateFailure {
 }
 
 impl LateFailure {
-    /// Returns the end of a response that has already started, rendered by `render`. An `Err` result
-    /// aborts the response.
+    /// Returns the end of a response that has already started, rendered by `render`. An `Err`
+    /// result aborts the response.
     fn end(
         self,
         outcome: Outcome,
@@ -76,9 +76,10 @@ impl From<(Xml, ServiceLevel)> for OperationOutput {
 type Outcome = Result<OperationOutput, S3Error>;
 type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// Runs `work` and returns its response. If `work` takes longer than [`EARLY_RESPONSE_DELAY`], the response
-/// starts early with the `early_headers` headers. Those are needed because Mountpoint exits if a
-/// completion does not report the encryption that it requested.
+/// Runs `work` and returns its response. If `work` takes longer than [`EARLY_RESPONSE_DELAY`], the
+/// response starts early with `early_headers`. These headers are needed because Mountpoint for
+/// Amazon S3 exits if the response to CompleteMultipartUpload does not report the requested
+/// encryption.
 ///
 /// # Errors
 /// Returns the error of `work` if it fails before the response has started. `late` determines how

@@ -50,8 +50,8 @@ const OBJECT_OPERATIONS: [&str; 25] = [
     "UploadPartCopy",
 ];
 
-/// Query parameters that apply only to objects when they have a value. Parameters that start with
-/// `response-` do too.
+/// Query parameters that apply only to objects if they have a value. The same is true of parameters
+/// that start with `response-`.
 const OBJECT_PARAMETERS: [&str; 3] = ["partNumber", "uploadId", "versionId"];
 
 /// Sub-resources that apply only to objects.
@@ -67,8 +67,8 @@ const CHECKSUM_HEADERS: [&str; 3] =
 const LISTING_PARAMETERS: [&str; 7] =
     ["delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "start-after"];
 
-/// Rejects `request` if it appears to be intended for the bucket in its host. `is_caller_bucket` returns
-/// whether the caller has a bucket with the given name.
+/// Rejects `request` if it appears to be intended for the bucket in its host. `is_caller_bucket`
+/// returns whether the caller has a bucket with the given name.
 ///
 /// # Errors
 /// Returns `InvalidRequest`, or `MethodNotAllowed` for a method that needs a bucket. The message

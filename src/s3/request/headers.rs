@@ -99,7 +99,7 @@ const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
     ("x-amz-api-version", &["2006-03-01"]),
     // The restore status applies only to archived objects, and Quorate has none.
     ("x-amz-optional-object-attributes", &["RestoreStatus"]),
-    // This header only advertises a client capability. A response that used it would declare that.
+    // This header only advertises a client capability, which the server is free to ignore.
     ("x-amz-te", &["append-md5"]),
 ];
 

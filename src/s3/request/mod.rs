@@ -53,7 +53,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Calls [`Request::of`], treating only subdomains of `root_domains` as buckets.
+    /// Calls [`Request::from_parts`], treating only subdomains of `root_domains` as buckets.
     #[cfg(test)]
     pub(crate) fn parse(parts: Parts, root_domains: &[String]) -> Result<Self, S3Error> {
         Self::from_parts(parts, |host| bucket_of_host(host, root_domains, |_| false))

@@ -47,7 +47,8 @@ impl Schema {
         matches!(self.content, ContentModel::Text)
     }
 
-    /// Returns the schema of the child `name`. `siblings` yields the names of the preceding siblings.
+    /// Returns the schema of the child `name`. `siblings` yields the names of the preceding
+    /// siblings.
     ///
     /// # Errors
     /// Returns `MalformedXML` for an unknown or duplicate element, or `NotImplemented` for an
