@@ -171,7 +171,6 @@ fn render_buckets(buckets: &[BucketInfo]) -> String {
     table.render()
 }
 
-/// Describes a bucket's key-value mode.
 const fn describe_kv_mode(kv: KvMode) -> &'static str {
     match kv {
         KvMode::Siblings => "siblings: concurrent writes are all kept",

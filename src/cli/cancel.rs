@@ -29,7 +29,7 @@ pub(super) struct CancelArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: WaitArgs,
+    wait_args: WaitArgs,
 }
 
 /// Runs `quorate layout cancel`. A safe cancellation never prompts, so scripts do not need `--yes`
@@ -48,7 +48,7 @@ pub(super) async fn run(
         Err(error) => return Err(error),
     }
     let layout = admin.post("/v1/layout/cancel", &CommitRequest { force: args.force }).await?;
-    report_commit(admin, layout, &args.waiting, output).await
+    report_commit(admin, layout, &args.wait_args, output).await
 }
 
 async fn preview(admin: &AdminClient) -> anyhow::Result<PlanReport> {

@@ -81,7 +81,6 @@ fn waiting_line(status: &ClusterStatus, expected: u32) -> Option<String> {
     ))
 }
 
-/// Returns the request timeout for `command`.
 pub(super) fn request_timeout(command: &ClusterCommand) -> Duration {
     let ClusterCommand::Init { wait, .. } = command;
     // The nodes need extra time to sync the layout to disk after they have discovered each other.

@@ -42,9 +42,9 @@ pub(super) struct ConfigSource {
     /// Data directory given as the positional argument of `server`
     #[arg(skip)]
     positional: Option<PathBuf>,
-    /// Settings from other flags, expressed as environment variables
+    /// Settings from other flags, as pairs of an environment variable name and its value
     #[arg(skip)]
-    said: Vec<(String, String)>,
+    overrides_from_flags: Vec<(String, String)>,
 }
 
 /// Fully resolved configuration of a node.
@@ -93,7 +93,7 @@ impl ConfigSource {
 
     /// Overrides the value of an environment variable.
     pub(super) fn with_variable(mut self, variable: &str, value: &str) -> Self {
-        self.said.push((variable.to_owned(), value.to_owned()));
+        self.overrides_from_flags.push((variable.to_owned(), value.to_owned()));
         self
     }
 
@@ -134,7 +134,11 @@ impl ConfigSource {
         let environment: Vec<_> = overrides(environment)?.collect();
         let minio = MinioVariables::new(environment.iter().cloned());
         let choice = self.directory_choice(&environment);
-        let variables = minio.defaults().into_iter().chain(environment).chain(self.said.clone());
+        let variables = minio
+            .defaults()
+            .into_iter()
+            .chain(environment)
+            .chain(self.overrides_from_flags.clone());
         let mut config = match self.fileless() {
             None => Config::load(self.config.as_deref(), variables)?,
             Some(fileless) => Config::without_file(fileless, starter, variables)?,
@@ -155,7 +159,7 @@ impl ConfigSource {
         }
     }
 
-    /// Resolves the configuration like [`settle`](Self::resolve), and also applies the MinIO
+    /// Resolves the configuration like [`resolve`](Self::resolve), and also applies the MinIO
     /// variables that matter only at startup.
     ///
     /// # Errors

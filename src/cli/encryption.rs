@@ -123,7 +123,7 @@ pub(super) async fn run(
     Report::formatted(output, &report, render)
 }
 
-/// The `--full` flag of `list`.
+/// Marker that is present if `list` was run with `--full`.
 #[derive(Clone, Copy)]
 struct FullCount;
 

@@ -46,15 +46,15 @@ impl EndpointPool {
         Ok(Self { all, cursor: AtomicUsize::new(0), failures: Mutex::default() })
     }
 
-    /// Returns the number of endpoints.
     pub(super) fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// Returns the TLS trust policy of `caller`, or an empty policy if no endpoint uses HTTPS.
-    pub(super) fn trust(&self, caller: &SigningArgs) -> Trust {
+    /// Returns the TLS trust policy that the flags select, or a policy that trusts no certificate
+    /// if no endpoint uses HTTPS.
+    pub(super) fn trust(&self, signing: &SigningArgs) -> Trust {
         match self.all.iter().any(Endpoint::is_encrypted) {
-            true => caller.trust(),
+            true => signing.trust(),
             false => Trust::Nobody,
         }
     }

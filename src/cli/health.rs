@@ -19,7 +19,7 @@ const READY_PATH: &str = "/health/ready";
 #[derive(Args, Debug)]
 pub(super) struct HealthArgs {
     #[command(flatten)]
-    place: ConfigSource,
+    source: ConfigSource,
     /// URL of a node's admin or S3 port [default: --admin-url, or else the local node]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
@@ -29,7 +29,7 @@ pub(super) struct HealthArgs {
 pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Result<Report> {
     let url = match args.url.or(admin) {
         Some(url) => url,
-        None => local_url(args.place.read(std::env::vars_os())?.admin.listen),
+        None => local_url(args.source.read(std::env::vars_os())?.admin.listen),
     };
     let (base, path) = split_url(&url);
     let client = AdminClient::new(&base, None)?.with_timeout(PROBE_TIMEOUT);

@@ -14,7 +14,6 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
     Report::formatted(output, &report, render)
 }
 
-/// Renders the report as text.
 pub(super) fn render(report: &HintsReport) -> String {
     let mut text = String::new();
     let rows: u64 = report.hints.iter().map(|hints| hints.rows).sum();

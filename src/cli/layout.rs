@@ -79,7 +79,7 @@ pub(super) struct CommitArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: WaitArgs,
+    wait_args: WaitArgs,
 }
 
 impl NodeListArgs {
@@ -134,7 +134,7 @@ pub(super) async fn run(
             let plan: PlanReport = admin.get("/v1/layout/plan").await?;
             Report::formatted(output, &plan, |plan| render_plan(plan) + next_command(plan))
         }
-        LayoutCommand::Commit(CommitArgs { force, waiting }) => {
+        LayoutCommand::Commit(CommitArgs { force, wait_args }) => {
             if force {
                 // A forced commit may lose data, so the plan is shown even if the operator did not
                 // run `layout plan`.
@@ -143,7 +143,7 @@ pub(super) async fn run(
             }
             let request = CommitRequest { force };
             let layout = admin.post("/v1/layout/commit", &request).await?;
-            report_commit(admin, layout, &waiting, output).await
+            report_commit(admin, layout, &wait_args, output).await
         }
         LayoutCommand::Clear => {
             let layout: LayoutInfo = admin.post("/v1/layout/clear", &empty_body).await?;
@@ -162,17 +162,17 @@ pub(super) async fn run(
 pub(super) async fn report_commit(
     admin: &AdminClient,
     layout: LayoutInfo,
-    waiting: &WaitArgs,
+    wait_args: &WaitArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    if !waiting.wait {
+    if !wait_args.wait {
         return Report::formatted(output, &layout, |_| {
             "The plan is committed. The cluster keeps serving clients while it rebalances.\n\
              Next: quorate transfers --watch\n"
                 .to_owned()
         });
     }
-    waiting.wait_for_rebalance(admin).await?;
+    wait_args.wait_for_rebalance(admin).await?;
     let now: LayoutInfo = admin.get("/v1/layout").await?;
     let status: ClusterStatus = admin.get("/v1/status").await?;
     let (text, exit) =
@@ -180,8 +180,8 @@ pub(super) async fn report_commit(
     Ok(Report::formatted(output, &now, |_| text)?.exit(exit))
 }
 
-/// Describes the outcome of a plan by comparing the layout at commit time (`at_commit`) with the current
-/// layout.
+/// Describes the outcome of a plan by comparing the layout at commit time (`at_commit`) with the
+/// current layout.
 fn describe_outcome(
     at_commit: &LayoutInfo,
     now: &LayoutInfo,

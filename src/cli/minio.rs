@@ -57,7 +57,7 @@ impl MinioFlags {
     /// # Errors
     /// Returns an error if MinIO would have served HTTPS, because the node would serve plain HTTP
     /// on the same port.
-    pub(super) fn apply(&self, mut place: ConfigSource) -> anyhow::Result<ConfigSource> {
+    pub(super) fn apply(&self, mut source: ConfigSource) -> anyhow::Result<ConfigSource> {
         let legacy = self.config_dir.as_ref().map(|directory| directory.join("certs"));
         let certificate = self.certs_dir.clone().or(legacy).map(|it| it.join("public.crt"));
         if let Some(certificate) = certificate.filter(|file| file.exists()) {
@@ -69,15 +69,15 @@ impl MinioFlags {
             );
         }
         if let Some(address) = &self.address {
-            place = place.with_variable("QUORATE_S3__LISTEN", address);
+            source = source.with_variable("QUORATE_S3__LISTEN", address);
         }
         if self.quiet {
-            place = place.with_variable("QUORATE_LOG__FILTER", "warn");
+            source = source.with_variable("QUORATE_LOG__FILTER", "warn");
         }
         if self.json {
-            place = place.with_variable("QUORATE_LOG__FORMAT", "json");
+            source = source.with_variable("QUORATE_LOG__FORMAT", "json");
         }
-        Ok(place)
+        Ok(source)
     }
 
     /// Returns whether the banner, which contains the root credential, may be printed.

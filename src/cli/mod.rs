@@ -245,7 +245,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             anyhow::bail!("cannot run the server on the single-threaded client runtime")
         }
         Command::Health(args) => health::run(args, global.admin_url.clone()).await,
-        Command::Env(place) => place.resolve()?.shell_exports().map(Report::text),
+        Command::Env(source) => source.resolve()?.shell_exports().map(Report::text),
         Command::Cluster(command) => {
             let admin = admin()?.with_timeout(cluster::request_timeout(&command));
             cluster::run(&admin, command, output).await

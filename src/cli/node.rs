@@ -25,7 +25,7 @@ pub(super) enum NodeCommand {
         #[command(flatten)]
         nodes: NodeListArgs,
         #[command(flatten)]
-        consent: ConfirmationArgs,
+        confirmation: ConfirmationArgs,
     },
     /// Remove members after they have handed off their data
     ///
@@ -34,14 +34,14 @@ pub(super) enum NodeCommand {
         #[command(flatten)]
         nodes: NodeListArgs,
         #[command(flatten)]
-        consent: ConfirmationArgs,
+        confirmation: ConfirmationArgs,
     },
     /// Replace a member with a new node
     Replace {
         #[command(flatten)]
         pair: ReplacementArgs,
         #[command(flatten)]
-        consent: ConfirmationArgs,
+        confirmation: ConfirmationArgs,
     },
     /// Approve the rebuild of a member that lost its disk
     ///
@@ -89,7 +89,7 @@ pub(super) struct ConfirmationArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    waiting: WaitArgs,
+    wait_args: WaitArgs,
 }
 
 /// Runs `quorate node`.
@@ -98,16 +98,16 @@ pub(super) async fn run(
     command: NodeCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let (wishes, consent) = match command {
-        NodeCommand::Add { nodes, consent } => (nodes.into_additions(), consent),
-        NodeCommand::Remove { nodes, consent } => (nodes.into_removals(), consent),
-        NodeCommand::Replace { pair, consent } => (pair.into_replacement(), consent),
+    let (wishes, confirmation) = match command {
+        NodeCommand::Add { nodes, confirmation } => (nodes.into_additions(), confirmation),
+        NodeCommand::Remove { nodes, confirmation } => (nodes.into_removals(), confirmation),
+        NodeCommand::Replace { pair, confirmation } => (pair.into_replacement(), confirmation),
         NodeCommand::Rebuild { node, yes: _ } => {
             let approval = admin.post(&format!("/v1/nodes/{node}/rebuild"), &()).await?;
             return Report::formatted(output, &approval, render_approval);
         }
     };
-    if !consent.yes && !std::io::stdin().is_terminal() {
+    if !confirmation.yes && !std::io::stdin().is_terminal() {
         bail!(
             "this command moves data and needs confirmation, but stdin is not a terminal\n\
              Next: repeat the command with --yes"
@@ -116,10 +116,10 @@ pub(super) async fn run(
     let request = StageRequest { wishes };
     let plan = preview_plan(admin, &request).await?;
     drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
-    if !consent.force && !plan.dangers.is_empty() {
+    if !confirmation.force && !plan.dangers.is_empty() {
         return Err(dangerous_plan_error(admin, &plan).await.into());
     }
-    if !consent.yes {
+    if !confirmation.yes {
         if !confirm()? {
             bail!("aborted; nothing was changed");
         }
@@ -129,9 +129,9 @@ pub(super) async fn run(
     if staged.staged != plan.staged {
         bail!("another client staged other changes at the same time\nNext: quorate layout plan");
     }
-    let request = CommitRequest { force: consent.force };
+    let request = CommitRequest { force: confirmation.force };
     let layout = admin.post("/v1/layout/commit", &request).await?;
-    report_commit(admin, layout, &consent.waiting, output).await
+    report_commit(admin, layout, &confirmation.wait_args, output).await
 }
 
 /// Returns the plan for the requested changes. Fails if other changes are already staged.

@@ -190,7 +190,6 @@ fn shortfall(report: &RepairReport) -> Option<String> {
     Some(text)
 }
 
-/// Renders the report as text.
 pub(super) fn render(report: &RepairReport) -> String {
     let redundancy = &report.redundancy;
     let paused = report.nodes.iter().filter(|node| node.paused).count();

@@ -9,9 +9,7 @@ use super::OutputFormat;
 /// Exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
-    /// The command succeeded.
     Ok,
-    /// The command failed.
     Failed,
     /// The result needs attention, for example a health warning from `status` or unverified
     /// partitions after `repair start --wait`.
@@ -37,7 +35,6 @@ impl From<Exit> for ExitCode {
 pub(super) struct Report {
     /// Text to write to stdout.
     pub(super) text: String,
-    /// Exit status of the process.
     pub(super) exit: Exit,
 }
 
@@ -47,8 +44,8 @@ impl Report {
         Self { text: text.into(), exit: Exit::Ok }
     }
 
-    /// Creates a successful report that shows `value` as JSON or as the text that `render` renders,
-    /// depending on `output`.
+    /// Creates a successful report that shows `value` in the selected format. `render` produces the
+    /// text for table output.
     pub(super) fn formatted<T: Serialize>(
         output: OutputFormat,
         value: &T,
@@ -60,7 +57,6 @@ impl Report {
         }))
     }
 
-    /// Sets the exit status.
     pub(super) fn exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self

@@ -28,7 +28,7 @@ use super::value_parsers;
 #[derive(Args, Debug)]
 pub(super) struct ServerArgs {
     #[command(flatten)]
-    place: ConfigSource,
+    source: ConfigSource,
     /// Data directory (same as --data DIR)
     #[arg(value_name = "DIR")]
     folders: Vec<PathBuf>,
@@ -41,17 +41,17 @@ pub(super) struct ServerArgs {
 }
 
 impl ServerArgs {
-    fn place(&self) -> anyhow::Result<ConfigSource> {
-        let mut place = self.place.clone();
+    fn source(&self) -> anyhow::Result<ConfigSource> {
+        let mut source = self.source.clone();
         match single_data_dir(&self.folders)? {
-            Some(_) if place.has_data() => bail!(
+            Some(_) if source.has_data() => bail!(
                 "the data directory was specified twice; use either --data or the positional \
                  argument"
             ),
-            Some(directory) => place = place.with_data(directory.to_owned()),
+            Some(directory) => source = source.with_data(directory.to_owned()),
             None => {}
         }
-        self.minio.apply(place)
+        self.minio.apply(source)
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
     let ResolvedConfig { config, generated: drawn, bootstrap: beginning, fileless } =
-        args.place()?.resolve_for_start()?;
+        args.source()?.resolve_for_start()?;
     start_logging(&config.log)?;
     let ignored = ignored_minio_variables(overrides(std::env::vars_os())?.map(|(name, _)| name));
     if !ignored.is_empty() {

@@ -22,7 +22,6 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
     Ok(Report::formatted(output, &status, render)?.exit(exit))
 }
 
-/// Renders the status as text.
 pub(super) fn render(status: &ClusterStatus) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
     for finding in &status.health.findings {

@@ -171,7 +171,6 @@ pub(super) fn progress_line(progress: &PlanProgress) -> String {
     line
 }
 
-/// Renders the report as text.
 fn render(transfers: &Transfers, rates: &BTreeMap<String, ByteCount>) -> String {
     let mut text = match &transfers.progress {
         None => format!(

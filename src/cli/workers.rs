@@ -14,7 +14,6 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
     Report::formatted(output, &report, render)
 }
 
-/// Renders the report as text.
 pub(super) fn render(report: &WorkersReport) -> String {
     let mut table =
         Table::new(&["Worker", "State", ">Last step", ">Duration", ">Processed", ">Total"]);

@@ -183,12 +183,13 @@ impl Discovery {
         }
     }
 
-    /// Resolves `host`, introduces this node to each of its addresses that is not `up`, and returns the addresses.
+    /// Resolves `host`, introduces this node to each resolved address that is not in `up`, and
+    /// returns the resolved addresses.
     async fn find(&self, host: &HostPort, up: &BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
         let found = tokio::net::lookup_host(host.to_string()).await;
         LOOKUPS.with_label_values(&[if found.is_ok() { "ok" } else { "failed" }]).inc();
         let mut addresses: Vec<SocketAddr> = found.into_iter().flatten().collect();
-        // A dual-stack node is dialled in one family only.
+        // A dual-stack peer is dialed through only one address family.
         let family =
             preferred_address(addresses.iter().copied(), self.listen).map(|it| it.is_ipv4());
         addresses.retain(|address| Some(address.is_ipv4()) == family);

@@ -1,8 +1,8 @@
 //! The disk watcher, which determines whether this node accepts writes and publishes the result
 //! through gossip and metrics.
 //!
-//! A node accepts writes while the disk of its tables and at least one data disk do. `disks.rs`
-//! reports on individual disks.
+//! A node accepts writes as long as its metadata disk and at least one data disk are writable.
+//! `disks.rs` reports on individual disks.
 //!
 //! # Failure handling
 //! - *A write or fsync failed.* The disk acknowledges no further writes until the node restarts.
@@ -36,8 +36,8 @@ pub(super) const FULL_DIRECTORY: &str = "full_directory";
 /// Maximum length in bytes of a directory path in a gossip value.
 const DIRECTORY_BYTES_MAX: usize = 200;
 
-/// A disk is nearly full when less than its size divided by this number is free. Garbage collection
-/// speeds up at the same threshold.
+/// A disk is nearly full when its free space is below `total / NEARLY_FULL_DIVISOR`. Garbage
+/// collection speeds up at the same threshold.
 const NEARLY_FULL_DIVISOR: u64 = 10;
 
 static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -48,7 +48,8 @@ static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-/// Classifies the disk. `space_check` is the result of the free-space check that a client write would get.
+/// Classifies the disk. `space_check` is the result of the free-space check that a client write
+/// would get.
 fn classify(
     stopped: Option<&StoreError>,
     space_check: Result<(), StoreError>,
@@ -139,8 +140,8 @@ impl Node {
         };
         let directory = directory.filter(|it| it.len() <= DIRECTORY_BYTES_MAX);
         self.membership.gossip().publish(FULL_DIRECTORY, directory.unwrap_or_default());
-        // Compare the disk of the tables with the total of all data disks, and use the fuller of
-        // the two.
+        // Compare the metadata disk with the total of all data disks, and use the fuller of the
+        // two.
         let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
         let fullest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));

@@ -16,7 +16,7 @@ use crate::store::{DiskCondition, DiskDetails, DiskDirectories};
 use crate::types::ByteCount;
 
 use super::admin::health::disks::worst_disk_fact;
-use super::config::Node as Configured;
+use super::config::Node as NodeConfig;
 use super::start::Node;
 
 /// The gossip key for the disk that most needs attention. The value holds the disk's condition, the
@@ -56,7 +56,7 @@ pub(super) fn normalized_path(directory: &Path) -> String {
 
 /// Returns the configured disk directories. If `node.disks` refers to the data directory by a
 /// different path, that path is used for both.
-pub(super) fn disk_directories(configured: &Configured) -> DiskDirectories {
+pub(super) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
     let real = |directory: &Path| std::fs::canonicalize(directory).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| normalized_path(disk)).collect();
     let home = real(&configured.data_dir);
@@ -140,7 +140,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use super::{Configured, disk_directories};
+    use super::{NodeConfig, disk_directories};
 
     #[test]
     fn data_directory_is_recognized_through_a_symlink() {
@@ -151,7 +151,7 @@ mod tests {
         let disks = vec!["/not//there/".into(), link.clone()];
 
         let disk_directories =
-            disk_directories(&Configured { data_dir, disks, ..Configured::default() });
+            disk_directories(&NodeConfig { data_dir, disks, ..NodeConfig::default() });
 
         assert_eq!(disk_directories.home, link.to_str().unwrap());
         assert_eq!(disk_directories.named, ["/not/there", disk_directories.home.as_str()]);

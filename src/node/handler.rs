@@ -28,7 +28,7 @@ pub(super) struct RpcDispatcher {
     pub(super) repair: Arc<Repair>,
     pub(super) topology: Topology,
     pub(super) object_monitor: Arc<ObjectMonitor>,
-    /// Requests that arrived over a bulk stream because the request or its response does not fit
+    /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
     pub(super) long_calls: LargeCallServer,
 }

@@ -6,11 +6,11 @@
 use crate::ring::Member;
 use crate::types::ByteCount;
 
-use super::config::Node as Configured;
+use super::config::Node as NodeConfig;
 use super::start::StoredState;
 
 /// Logs each configured setting that differs from the layout, with the command that applies it.
-pub(super) fn warn_about_overrides(configured: &Configured, foundation: &StoredState) {
+pub(super) fn warn_about_overrides(configured: &NodeConfig, foundation: &StoredState) {
     let layout = foundation.holder.current();
     let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
     for change in member.map(|member| overridden_settings(configured, member)).unwrap_or_default() {
@@ -18,7 +18,7 @@ pub(super) fn warn_about_overrides(configured: &Configured, foundation: &StoredS
     }
 }
 
-fn overridden_settings(configured: &Configured, member: &Member) -> Vec<String> {
+fn overridden_settings(configured: &NodeConfig, member: &Member) -> Vec<String> {
     let mut changes = Vec::new();
     let change =
         format!("to apply the configured value, run: quorate layout stage set {}", configured.name);

@@ -131,7 +131,6 @@ fn set(gauge: &IntGauge, value: u64) {
     gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
 }
 
-/// Updates the memory gauges.
 fn update_memory(meta: &MetaStats) {
     // The allocator caches its statistics until its epoch advances.
     let counted =

@@ -1,6 +1,8 @@
-//! The quorum watcher: publishes whether this node can vote, and keeps the quorum metrics current.
+//! The quorum watcher, which publishes whether this node can vote and keeps the quorum metrics
+//! current.
 //!
-//! `status`, `/health/cluster` and the metrics all use [`Node::reach`], so they cannot disagree about a quorum.
+//! `quorate status`, `/health/cluster` and the metrics all use [`Node::quorum_availability`], so
+//! they cannot disagree about a quorum.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -42,8 +44,8 @@ pub(super) fn ability(peers: &[PeerState], id: NodeId) -> NodeAbility {
 }
 
 impl Node {
-    /// Returns the partitions that lack a quorum, based on the last survey of joining and
-    /// rebuilding replicas.
+    /// Returns the partitions that lack a quorum. Joining and rebuilding replicas are known from
+    /// the last call of [`Self::survey_replicas`].
     pub(super) fn quorum_availability(
         &self,
         layout: &Layout,
@@ -60,7 +62,7 @@ impl Node {
         )
     }
 
-    /// Updates the survey of joining and rebuilding replicas.
+    /// Refreshes the list of joining and rebuilding replicas, which do not count toward quorums.
     pub(super) async fn survey_replicas(&self) {
         if let Some(layout) = self.membership.holder().current() {
             self.topology.survey_uncounted(&layout).await;

@@ -59,8 +59,9 @@ fn has_enough_sources(
         let others = || replicas.iter().filter(|replica| **replica != node);
         let counted = others().filter_map(|replica| exchanged.get(replica));
         let counted = counted.filter(|standing| **standing == QuorumStatus::Counted).count();
-        // After an exchange with every other replica, no source remains, even if some of them also
-        // lost their data. Rows whose only replica was this node are lost.
+        // After an exchange with every other replica, there is nothing left to wait for, even if
+        // some of those replicas also lost their data. Rows whose only replica was this node are
+        // lost.
         let has_all_sources = others().all(|replica| exchanged.contains_key(replica));
         !replicas.contains(&node) || counted >= sources_needed(replicas.len()) || has_all_sources
     })
@@ -76,7 +77,8 @@ fn has_lost_all_replicas(
 ) -> bool {
     let replica_set = ReplicaSet::of(layout, partition);
     let is_intact = |replica: &NodeId| exchanged.get(replica) == Some(&QuorumStatus::Counted);
-    // During a reassignment the former replica still has the rows, unless it was removed while it was down.
+    // During a reassignment, the former replica still has the rows, unless it was removed while it
+    // was down.
     let former = layout.shift(partition).into_iter().flat_map(|shift| shift.before.iter().take(n));
     let mut former = former.map(|tenure| tenure.node).filter(|it| !replica_set.is_owner(*it, n));
     replica_set.is_owner(node, n)
@@ -139,8 +141,8 @@ impl Node {
     }
 
     async fn try_to_regain_vote(&self) -> Result<VoteRecovery, ReplicationError> {
-        // This node fences its partitions at its current time. A clock that runs ahead would fence
-        // off future writes.
+        // This node fences its partitions at its current time. If its clock runs ahead, the fences
+        // would reject future writes.
         self.coordinator.site().check_clock()?;
         let layout = self.coordinator.layout()?;
         let number = self.coordinator.begin_electorate().await?;
@@ -242,9 +244,11 @@ impl Node {
             .collect()
     }
 
-    /// Fetches the buckets from the nodes that this node is rebuilt from, and returns the nodes
-    /// that need no further fetch. Empty nodes can form a majority that knows no bucket, and a loss
-    /// is recorded only for known buckets.
+    /// Fetches the buckets from the source nodes of the rebuild, and returns the sources that need
+    /// no further fetch.
+    ///
+    /// A quorum read is not enough, because empty nodes can form a majority that knows no bucket,
+    /// and data loss is recorded only for known buckets.
     async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let mut sources = BTreeSet::new();

@@ -39,7 +39,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_000);
 const FAILURE_DETECTION_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Empty link state for a node that has no identity, layout or HLC time yet.
+/// Empty frame metadata for a node that has no identity, layout or HLC time yet.
 struct NoFacts;
 
 impl FrameMetadata for NoFacts {
@@ -204,7 +204,8 @@ fn matches_identity(own: &Identity, responses: &[MemberLookup]) -> bool {
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
 }
 
-/// Queries the seeds and the members that they name. Returns the nodes that responded, and their responses.
+/// Queries the seeds and the members that they name. Returns the nodes that responded, and their
+/// responses.
 async fn query_peers(
     transport: &dyn Transport,
     environment: &ProcessEnvironment,

@@ -17,7 +17,7 @@ use crate::types::ByteCount;
 const FILE_COUNT: usize = 4;
 /// Maximum size of one reserve file.
 const FILE_SIZE_MAX: ByteCount = ByteCount::mib(8);
-/// A reserve file takes at most the free space divided by this number.
+/// Limit on the size of a reserve file, which is at most `free / FREE_SPACE_DIVISOR`.
 const FREE_SPACE_DIVISOR: u64 = 256;
 /// Bytes written at startup in addition to the contents of the write-ahead log.
 const STARTUP_OVERHEAD: ByteCount = ByteCount::mib(4);

@@ -1,4 +1,5 @@
-//! The current and previous cluster secret of a running node, and the identities and tokens derived from them.
+//! The current and previous cluster secret of a running node, and the identities and tokens derived
+//! from them.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;

@@ -318,8 +318,8 @@ async fn join_gossip(
         // A failed write is harmless, except that the next start may depend on DNS.
         drop(blocking(&seams.tasks, move || meta.write(&[batch], Durability::Synced)).await);
     }
-    // Also pass the names, because all peers may restart with new addresses that DNS does not have
-    // yet.
+    // Pass the host names as well as the addresses, because all peers may restart with new
+    // addresses that are not in DNS yet.
     let mut seeds: Vec<String> = config.cluster.peers.iter().map(ToString::to_string).collect();
     seeds.extend(found.iter().map(ToString::to_string));
     // Previously seen members are seeds too, so the node finds the cluster even if the configured

@@ -16,12 +16,12 @@
 
 use crate::types::ByteCount;
 
-/// A segment is limited to the disk size divided by this number, but not to less than
+/// A segment is limited to `disk size / SEGMENT_DIVISOR`, but the limit is at least
 /// [`SEGMENT_MIN`].
 const SEGMENT_DIVISOR: u64 = 64;
 const SEGMENT_MIN: ByteCount = ByteCount::mib(1);
 
-/// The write buffers are limited to the disk size divided by this number, but not to less than
+/// The write buffers are limited to `disk size / BUFFERS_DIVISOR`, but the limit is at least
 /// [`BUFFERS_MIN`].
 const BUFFERS_DIVISOR: u64 = 32;
 const BUFFERS_MIN: ByteCount = ByteCount::mib(4);

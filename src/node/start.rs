@@ -132,8 +132,8 @@ pub struct StoredState {
     pub seams: NodeEnvironment,
     /// The node's identity, with the boot count already incremented for this start.
     pub identity: Identity,
-    /// The node context: the HLC, the writer identities, and the state that is sent in frame
-    /// headers.
+    /// The node context: the hybrid logical clock (HLC), the writer identities, and the state that
+    /// is sent in frame headers.
     pub site: Arc<NodeContext>,
     /// The holder of the current layout.
     pub holder: Arc<LayoutHolder>,

@@ -79,7 +79,6 @@ impl Node {
         }
     }
 
-    /// Updates the metrics of the running plan.
     fn update_rebalance_metrics(&self) {
         if let Some(layout) = self.membership.holder().current() {
             let (left, own) =

@@ -50,7 +50,6 @@ pub(super) struct S3Client {
 }
 
 impl S3Client {
-    /// Creates a client for `bucket`.
     pub(super) fn new(
         urls: &[String],
         bucket: &str,
@@ -131,7 +130,6 @@ impl S3Client {
         }
     }
 
-    /// Deletes `key`.
     pub(super) async fn delete(&self, key: &str) -> Result<Transferred, Failure> {
         let target = self.path(key);
         self.send_expecting_success(ClientRequest {

@@ -104,7 +104,6 @@ pub(super) struct ContentBody {
 }
 
 impl ContentBody {
-    /// Creates a body of `size` bytes.
     pub(super) fn new(content: Content, size: u64) -> Self {
         Self { content, position: 0, size }
     }

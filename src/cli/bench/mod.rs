@@ -85,7 +85,7 @@ pub(super) struct BenchArgs {
     #[arg(long = "pid", value_name = "PID", num_args = 1..)]
     pids: Vec<u32>,
     #[command(flatten)]
-    caller: SigningArgs,
+    signing: SigningArgs,
 }
 
 /// Benchmark workload, or the type of one request.
@@ -118,7 +118,7 @@ impl Operation {
 /// Runs `quorate bench`.
 pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let clock = Arc::new(OsClock::new());
-    let client = S3Client::new(&args.endpoints, &args.bucket, &args.caller, clock.clone())?;
+    let client = S3Client::new(&args.endpoints, &args.bucket, &args.signing, clock.clone())?;
     let client = Arc::new(client);
     client.ensure_bucket().await?;
     let load = Arc::new(LoadGenerator::new(client, clock, &args));

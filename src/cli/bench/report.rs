@@ -80,7 +80,6 @@ fn rounded(value: f64) -> f64 {
 }
 
 impl BenchReport {
-    /// Builds the report for a run.
     pub(super) fn new(
         args: &BenchArgs,
         outcome: RunResults,
@@ -115,7 +114,6 @@ impl BenchReport {
         }
     }
 
-    /// Renders the report as text.
     pub(super) fn render(&self) -> String {
         let mut text = format!(
             "{}, object size {}, concurrency {}, duration {:.1} s\n\n",

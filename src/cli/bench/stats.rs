@@ -42,12 +42,10 @@ fn bucket_upper_bound(bucket: usize) -> u64 {
 }
 
 impl Histogram {
-    /// Creates an empty histogram.
     pub(super) fn new() -> Self {
         Self { counts: vec![0; BUCKETS], count: 0, sum: 0, max: 0 }
     }
 
-    /// Records one latency.
     pub(super) fn record(&mut self, latency: Duration) {
         // The value is capped at one day, which exceeds any request timeout.
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(86_400_000_000);

@@ -111,7 +111,6 @@ impl CheckClient {
         format!("quorate-check/{}/{name}", self.nonce)
     }
 
-    /// Creates the bucket.
     pub(super) async fn create_bucket(&self, region: &str) -> anyhow::Result<()> {
         let body = match region {
             "us-east-1" => String::new(),
@@ -258,7 +257,6 @@ impl CheckClient {
         Ok(())
     }
 
-    /// Deletes the bucket.
     pub(super) async fn remove_bucket(&self) -> anyhow::Result<()> {
         let target = target(&format!("/{}", self.bucket), &[]);
         let call = ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() };

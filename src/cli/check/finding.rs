@@ -44,11 +44,9 @@ pub(super) enum Requirement {
 /// Result of one check.
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
-    /// Name of the check.
     pub(super) name: &'static str,
     /// Whether the checked behavior is required.
     pub(super) need: Requirement,
-    /// Conclusion of the check.
     pub(super) verdict: Verdict,
     /// One-line description of the observed behavior.
     pub(super) seen: String,

@@ -59,7 +59,7 @@ pub(super) struct CasArgs {
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(2..=1_024))]
     clients: u32,
     #[command(flatten)]
-    caller: SigningArgs,
+    signing: SigningArgs,
 }
 
 /// Output of `quorate check s3-cas`.
@@ -83,9 +83,9 @@ pub(super) async fn run(command: CheckCommand, output: OutputFormat) -> anyhow::
     let nonce = format!("{:016x}", OsEntropy::new().next_u64());
     let is_temporary_bucket = args.bucket.is_none();
     let bucket = args.bucket.clone().unwrap_or_else(|| format!("quorate-check-{nonce}"));
-    let client = CheckClient::new(&args.endpoints, &bucket, &nonce, &args.caller)?;
+    let client = CheckClient::new(&args.endpoints, &bucket, &nonce, &args.signing)?;
     if is_temporary_bucket {
-        client.create_bucket(&args.caller.region).await?;
+        client.create_bucket(&args.signing.region).await?;
     }
     let checks = run_checks(&client, &args).await;
     let mut cleaned = client.remove_objects().await;

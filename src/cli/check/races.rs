@@ -18,7 +18,7 @@ const ATTEMPTS_PER_INCREMENT: u64 = 4;
 /// clients would reveal nothing new.
 const MAX_COUNTER_CLIENTS: u32 = 32;
 
-/// Has the clients race to create each key, and checks that at most one of them wins.
+/// Makes the clients race to create each key, and checks that at most one client wins each race.
 pub(super) async fn check_concurrent_creates(
     client: &CheckClient,
     keys: u32,
@@ -122,7 +122,7 @@ async fn verify_race(
     })
 }
 
-/// Has the clients increment one counter with compare-and-swap, and checks that no increment is
+/// Makes the clients increment one counter with compare-and-swap, and checks that no increment is
 /// lost.
 pub(super) async fn check_concurrent_increments(
     client: &CheckClient,

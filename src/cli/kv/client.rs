@@ -31,7 +31,7 @@ pub(super) struct ClientArgs {
     )]
     endpoint: String,
     #[command(flatten)]
-    caller: SigningArgs,
+    signing: SigningArgs,
 }
 
 /// Error response from the key-value API.
@@ -65,13 +65,10 @@ impl KvApiError {
 
 /// Request to the key-value API.
 pub(super) struct KvRequest<'a> {
-    /// HTTP method.
     pub(super) method: Method,
-    /// Bucket name.
     pub(super) bucket: &'a str,
     /// Key name, which is empty for a listing.
     pub(super) key: &'a str,
-    /// Query parameters.
     pub(super) query: Vec<(&'static str, String)>,
     /// Causal context or precondition of a write.
     pub(super) base: KvPrecondition<'a>,
@@ -89,9 +86,9 @@ impl KvClient {
     /// Creates a client from the command-line flags.
     pub(super) fn new(args: &ClientArgs) -> anyhow::Result<Self> {
         let endpoints = EndpointPool::parse(std::slice::from_ref(&args.endpoint))?;
-        let trust = endpoints.trust(&args.caller);
+        let trust = endpoints.trust(&args.signing);
         let clock = Arc::new(OsClock::new());
-        let client = Client::new(args.caller.authorization(), &trust, clock, REQUEST_TIMEOUT)?;
+        let client = Client::new(args.signing.authorization(), &trust, clock, REQUEST_TIMEOUT)?;
         Ok(Self { endpoints, client })
     }
 

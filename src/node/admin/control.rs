@@ -81,7 +81,6 @@ impl OwnerResources {
 }
 
 impl AdminBackend {
-    /// Converts a registry error into an admin API error.
     pub(super) fn registry_error(&self, error: RegistryError) -> AdminError {
         let kind = match error {
             RegistryError::NoSuchBucket | RegistryError::NoSuchCredential => ErrorKind::NotFound,
@@ -97,7 +96,6 @@ impl AdminBackend {
         self.admin_error(kind, &error)
     }
 
-    /// Converts a catalog error into an admin API error.
     pub(super) fn catalog_error(&self, error: CatalogError) -> AdminError {
         let kind = match error {
             CatalogError::NoSuchBucket | CatalogError::NoSuchKey => ErrorKind::NotFound,

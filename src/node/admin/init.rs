@@ -94,7 +94,8 @@ impl AdminBackend {
     }
 }
 
-/// Checks that `layout` has the expected number of members, or that it succeeds the first layout.
+/// Checks that `layout` has the expected number of members. Any layout after the first passes,
+/// because the membership may have changed since.
 fn check_layout_matches(layout: &Layout, expected: usize) -> Result<(), AdminError> {
     let nodes = layout.members().len();
     if nodes == expected || layout.version() > LayoutVersion(1) {
@@ -108,8 +109,8 @@ fn check_layout_matches(layout: &Layout, expected: usize) -> Result<(), AdminErr
     Err(AdminError::new(ErrorKind::AlreadyInitialized, message).next(next))
 }
 
-/// Rejects a single-node cluster if `others`, the number of other nodes in `cluster.peers`, is
-/// not 0.
+/// Rejects a single-node cluster if `cluster.peers` lists other nodes. `others` is the number of
+/// those nodes.
 fn reject_single_node_with_peers(expected: usize, others: usize) -> Result<(), AdminError> {
     if expected > 1 || others == 0 {
         return Ok(());

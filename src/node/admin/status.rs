@@ -78,8 +78,8 @@ fn should_list(peer: &PeerState, members: &[Member]) -> bool {
     peer.liveness == Liveness::Up || members.iter().any(|member| member.node == peer.node)
 }
 
-/// Marks every peer that is still starting as down, except for the local node, `local_node`. A node joins
-/// gossip before it has recovered its disk, and publishes its zone only when it starts serving.
+/// Marks every peer that is still starting as down, except for `local_node`. A node joins gossip
+/// before it has recovered its disk, and publishes its zone only when it starts serving.
 fn mark_starting_as_down(mut peers: Vec<PeerState>, local_node: NodeId) -> Vec<PeerState> {
     for peer in &mut peers {
         if peer.node != local_node && !peer.facts.contains_key(facts::ZONE) {

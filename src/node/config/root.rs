@@ -126,7 +126,7 @@ impl InitialResources {
     /// counts as unset.
     ///
     /// # Errors
-    /// Returns a [`InitialResourcesError`] that names the invalid variable.
+    /// Returns an [`InitialResourcesError`] that names the invalid variable.
     pub fn read(
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, InitialResourcesError> {
@@ -221,9 +221,9 @@ impl VariableNames {
 
 /// Returns the value of `variable`, or `None` if it is unset or blank.
 ///
-/// MinIO's variables are trimmed completely, as MinIO does. From Quorate's variables, only a
-/// trailing line ending is removed, which `echo` and editors add to Kubernetes secrets. An existing
-/// secret that ends with a space therefore stays valid.
+/// MinIO's variables are trimmed of all surrounding white space, as MinIO does. Quorate's variables
+/// lose only a trailing line ending, which `echo` and editors add to Kubernetes secrets. An
+/// existing secret that ends with a space therefore stays valid.
 fn variable_value(environment: &BTreeMap<String, String>, variable: &str) -> Option<VariableValue> {
     let value = environment.get(variable).filter(|value| !value.trim().is_empty())?;
     let value = match variable.starts_with("MINIO_") {
@@ -301,10 +301,10 @@ fn buckets(variable_value: &VariableValue) -> Result<Vec<BucketName>, InitialRes
 mod tests {
     use super::InitialResources;
 
-    fn read(variable_value: &[(&str, &str)]) -> Result<InitialResources, String> {
-        let variable_value =
-            variable_value.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
-        InitialResources::read(variable_value).map_err(|error| error.to_string())
+    fn read(variables: &[(&str, &str)]) -> Result<InitialResources, String> {
+        let variables =
+            variables.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
+        InitialResources::read(variables).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -145,7 +145,8 @@ impl VaultClient {
         }
     }
 
-    /// Sends a request. If Vault rejects it and the token file has changed, sends it again with the new token.
+    /// Sends a request. If Vault rejects it and the token file has changed, sends it again with the
+    /// new token.
     async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
         let mut token = self.token.current();
         let mut result = self.send(token.reveal(), path, body).await;
@@ -193,7 +194,7 @@ impl VaultClient {
         text.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
     }
 
-    /// Looks the token up, and renews it if that is due.
+    /// Looks up the token, and renews it if renewal is due.
     async fn keep_token_alive(&self) -> Result<Lease, KmsError> {
         self.token.reload().await;
         let mut lease = Lease::of_lookup(&self.request(LOOKUP_SELF, None).await?);

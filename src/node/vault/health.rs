@@ -202,8 +202,8 @@ impl State {
             .insert(description, Fault { operation, error: error.clone(), expires, retried });
     }
 
-    /// Formats the worst fault as the value of [`FACT`]. A fault is critical if stored objects
-    /// cannot be read.
+    /// Formats the worst fault as the gossip value for [`FACT`]. A fault is critical if stored
+    /// objects cannot be read.
     fn fact(&self) -> String {
         let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());
         let (is_critical, error, mut message) = match (&self.general, worst) {

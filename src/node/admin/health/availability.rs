@@ -2,8 +2,8 @@
 //! are waiting for.
 //!
 //! # Cases
-//! - *A bucket has a replication factor of 2.* One replica failure then breaks the quorum, although
-//!   it does not with a factor of 3. Each replication factor that needs a majority is therefore
+//! - *A bucket has a replication factor of 2.* One replica failure then breaks the quorum, whereas
+//!   a factor of 3 tolerates it. Each replication factor that needs a majority is therefore
 //!   evaluated separately.
 //! - *A sloppy bucket has a non-default replication factor.* Fallback nodes count toward its
 //!   quorums, but a read needs at least one replica.

@@ -1,4 +1,5 @@
-//! Health findings about disks and capacities, derived from the facts that nodes publish through gossip.
+//! Health findings about disks and capacities, derived from the state that nodes publish through
+//! gossip.
 
 use crate::admin::{DiskState, Finding, NodeStatus};
 use crate::membership::{Liveness, PeerState};
