@@ -35,8 +35,8 @@ pub struct VerifiedBody {
 pub enum BodyMd5 {
     /// A finished digest.
     Known([u8; 16]),
-    /// A digest that may still be incomplete. Other requests advance it along with their own while
-    /// this body is stored.
+    /// A digest that may still be incomplete. While this body is being stored, other requests
+    /// compute its MD5 in parallel with their own.
     Shared(SharedMd5),
 }
 

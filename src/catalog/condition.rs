@@ -82,7 +82,7 @@ impl WriteCondition {
     /// delete marker.
     ///
     /// # Errors
-    /// Returns the same errors as [`WriteCondition::judge`].
+    /// Returns the same errors as [`WriteCondition::evaluate`].
     pub(in crate::catalog) fn evaluate_version(
         &self,
         object: Option<&StoredObject>,

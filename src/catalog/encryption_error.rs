@@ -23,12 +23,12 @@ pub enum EncryptionError {
         /// The requested key name.
         name: String,
     },
-    /// The generation that the data is encrypted under was retired.
+    /// The key generation that encrypts the data was retired.
     #[error(
         "the data is encrypted under {0}, which was retired: restore it from a backup, or delete it"
     )]
     Retired(KeyGeneration),
-    /// This node does not have the generation, although it was not retired.
+    /// This node does not have the key generation, although that generation was not retired.
     #[error("this node cannot use {0}: retry, and see 'quorate status' if the error persists")]
     NotLoaded(KeyGeneration),
     /// Vault failed to encrypt or decrypt.

@@ -53,7 +53,7 @@ pub enum CatalogError {
          retry the request"
     )]
     Overtaken,
-    /// A completion's object was already created, and may have been replaced since.
+    /// The object of a multipart completion was already created, and may have been replaced since.
     #[error("the upload's object was already created")]
     Superseded,
     /// Conditional writes require a strong bucket. Nothing was changed.

@@ -11,8 +11,9 @@ use crate::env::Monotonic;
 use crate::registry::KeyName;
 use crate::types::OperationId;
 
-/// How long a fence lasts unless it is lifted. A count must finish within this time. After a
-/// retirement, the remaining lifetime outlasts every write that was in flight.
+/// The lifetime of a fence that is not lifted. The count of references must finish within this
+/// time. After a retirement, the fence remains long enough to reject every write that was in
+/// flight.
 const FENCE_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// The location of a master key.

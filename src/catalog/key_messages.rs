@@ -38,7 +38,7 @@ pub struct Dependents {
     pub values: u64,
 }
 
-/// The key generation, bucket and partition to which a count applies.
+/// The key generation, bucket and partition to which a reference count applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct CountScope {
     pub(super) key: KeyGeneration,
@@ -46,7 +46,7 @@ pub(super) struct CountScope {
     pub(super) partition: u32,
 }
 
-/// One page of a node's count.
+/// One page of a node's reference counts.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CountPage {
     pub(super) counts: Vec<(CountScope, Dependents)>,

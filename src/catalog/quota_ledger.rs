@@ -79,7 +79,8 @@ impl UsageEstimate {
     }
 }
 
-/// The ledger of one bucket or bucket owner. A task holds `asking` while it queries the replicas.
+/// The ledger of one bucket or bucket owner. A task holds `query_lock` while it queries the
+/// replicas.
 #[derive(Default)]
 pub(super) struct QuotaLedger {
     pub(super) estimate: Mutex<UsageEstimate>,

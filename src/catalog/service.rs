@@ -145,9 +145,9 @@ impl Catalog {
         read_row(&self.coordinator, row, replication, want)
     }
 
-    /// Writes the record that `build` builds for the bucket, together with its inline data. Replicas
-    /// reject a write that uses an outdated bucket record; the write is then retried once with the
-    /// current one.
+    /// Writes the record that `build` returns for the bucket, together with its inline data. If the
+    /// replicas reject the write because the bucket record is outdated, the write is retried once
+    /// with the current bucket record.
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if too few replicas respond. Returns

@@ -2,7 +2,7 @@
 //!
 //! Every count starts from scratch, so it stays correct after crashes, repairs and partition moves.
 //! Counting many objects is slow, so results are cached, and counting takes at most
-//! `1 / PARTS_COUNTING` of the time.
+//! `1 / COUNT_TIME_DIVISOR` of the time.
 //!
 //! If a gateway crashed while replacing a version, that version may be stored both in the object
 //! record and in its own row. It is then counted twice until the key is written again.
@@ -27,10 +27,11 @@ use super::error::CatalogError;
 use super::row_keys::parse_upload_or_part_key;
 use super::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow};
 
-/// The limit on counting: a cached count is reused for at least this multiple of the time that it
-/// took.
+/// The limit on the time spent counting. A count that took time `t` is reused for at least
+/// `t * COUNT_TIME_DIVISOR`.
 const COUNT_TIME_DIVISOR: u32 = 20;
-/// The corresponding multiple when a write is about to be rejected for a quota.
+/// The value that replaces [`COUNT_TIME_DIVISOR`] when a write is about to be rejected for
+/// exceeding a quota.
 const COUNT_TIME_DIVISOR_AT_QUOTA: u32 = 2;
 
 /// How long an unused count stays in the cache.

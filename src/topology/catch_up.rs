@@ -1,5 +1,5 @@
-//! The catch-up worker, which merges the previous replicas into this node's newly assigned replicas
-//! until they count toward quorums.
+//! The catch-up worker. For each partition that is newly assigned to this node, it merges the rows
+//! of the previous replicas, so that the local replica can count toward quorums.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The interval between sweeps for non-owned rows while no rebalance is running.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// A record that a handoff found no remaining rows in a partition.
+/// The state of a partition whose last handoff found no remaining rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandoffState {
     epoch: Epoch,
@@ -36,7 +36,7 @@ impl HandoffState {
     }
 }
 
-/// A record that a sweep found no non-owned rows after the given plan was committed.
+/// A sweep that found no non-owned rows, with the last plan that was committed before it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CompletedSweep {
     plan: LayoutVersion,

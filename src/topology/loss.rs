@@ -80,7 +80,7 @@ impl Scheme {
 }
 
 impl UnavailableNodes<'_> {
-    /// Returns how many of these nodes are unavailable, or zero if the plan abandons none of them.
+    /// Returns how many of `nodes` are unavailable, or zero if the plan abandons none of them.
     fn count_among(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let is_gone =
             |node: &&NodeId| self.abandoned.contains(node) || self.rebuilding.contains(node);

@@ -4,7 +4,7 @@
 //! Committing a plan sets a target [`Layout`](crate::ring::Layout). One member at a time
 //! coordinates the rebalance. It collects every member's progress and proposes the next layout to
 //! the metadata voters. That layout reassigns some partitions, within the rules of
-//! [`seats`](crate::seats).
+//! [`reconfiguration`](crate::reconfiguration).
 //!
 //! Each node copies the partitions that it will gain, catches up once it is assigned, and hands off
 //! the partitions that it has lost. All durable state is in the layout and the replicas, so any

@@ -2,10 +2,10 @@
 //! all objects are re-encoded.
 //!
 //! # Invariant
-//! No preference list becomes shorter than a code that a bucket has used, until every member that
-//! is not abandoned reports, for the current layout, that it does not block the plan. All other
-//! steps of the plan continue meanwhile, so that replicated data regains its redundancy without
-//! waiting for the re-encoding.
+//! A preference list may become shorter than a code that a bucket has used only after every member
+//! has reported, for the current layout, that it does not block the plan. Abandoned members need
+//! not report. All other steps of the plan continue meanwhile, so that replicated data regains its
+//! redundancy without waiting for the re-encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

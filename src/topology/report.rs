@@ -16,7 +16,8 @@ use super::service::{MemberProgress, RebalanceState, Topology};
 /// The maximum number of per-partition wait reasons that a node reports.
 const WAIT_REASONS_MAX: usize = 8;
 
-/// The remaining time is estimated only after one in this many of a plan's partitions has moved.
+/// The remaining time is estimated only after `1 / ESTIMATE_DIVISOR` of a plan's partitions have
+/// moved.
 const ESTIMATE_DIVISOR: u64 = 10;
 
 /// The active layout, with staged changes and plan history.
@@ -88,8 +89,8 @@ pub struct PlanReport {
     pub minimum: u32,
     /// The estimated bytes to move, or `None` if a member does not report its disk usage.
     pub bytes: Option<ByteCount>,
-    /// The minimum duration in seconds under client load. It is the time that the node with the
-    /// largest gain needs at the fetch rate of the node that made this report.
+    /// The minimum duration under client load, in seconds. It is the time that the node that gains
+    /// the most data needs to fetch that data, at the fetch rate of the reporting node.
     #[serde(default)]
     pub least_seconds: Option<u64>,
     /// Warnings that do not block the commit.

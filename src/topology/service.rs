@@ -40,7 +40,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 enum TopologyRequest {
     /// Requests the node's progress as of this layout version.
     Tell { version: LayoutVersion },
-    /// Requests the partitions in which the node's replica does not count. Earlier releases reject it.
+    /// Requests the partitions in which the node's replica does not count toward quorums. Earlier
+    /// releases reject this request.
     Uncounted,
 }
 
@@ -206,8 +207,8 @@ impl Topology {
         }
     }
 
-    /// Returns the partitions in which a node's replica does not count, or `None` if the node does
-    /// not respond.
+    /// Returns the partitions in which a node's replica does not count toward quorums, or `None` if
+    /// the node does not respond.
     pub(super) async fn query_uncounted(
         &self,
         node: NodeId,

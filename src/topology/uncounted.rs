@@ -18,7 +18,7 @@ use super::service::Topology;
 /// Requests retry for about this long while a replica joins, so clients do not notice a shorter join.
 const JOIN_GRACE: Duration = Duration::from_millis(2_500);
 
-/// For each node, the partitions in which its replica does not count.
+/// For each node, the partitions in which its replica does not count toward quorums.
 pub type UncountedReplicas = BTreeMap<NodeId, BTreeSet<Partition>>;
 
 /// Iterates over the unfinished joins, yielding the partition, its reassignment and the joining

@@ -91,7 +91,8 @@ const CONCURRENT_KEYS: usize = 16;
 /// overwrite data faster than the collector frees it.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// The limit on scanning: the search for due entries takes at most `1 / PARTS_LOOKING` of the time.
+/// The limit on scanning: the search for due entries takes at most `1 / SCAN_TIME_DIVISOR` of the
+/// time.
 const SCAN_TIME_DIVISOR: u32 = 10;
 
 /// The number of queue entries read per page.
@@ -302,8 +303,8 @@ impl GarbageCollector {
         rows: Vec<(GcEntryKey, Bytes)>,
         GcDelays { grace, full_grace, completing, upload_retention, .. }: GcDelays,
     ) -> Result<Vec<DueEntries>, CatalogError> {
-        // Use the time checked against peers. A fast local clock could free extents that
-        // unreachable replicas have referenced since.
+        // Use the time that was checked against peers. With a fast local clock, this node could
+        // free extents that unreachable replicas still reference.
         let now = self.catalog.coordinator.site().time_of_day().0;
         let layout = self.catalog.coordinator.layout()?;
         let mut due: Vec<DueEntries> = Vec::new();
@@ -330,8 +331,9 @@ impl GarbageCollector {
             // A joining replica, or a former replica that has not finished its handoff, may hold an
             // object record that the current replicas lack.
             is_replica_down |= !layout.shift(partition).is_none_or(Reassignment::is_over);
-            // An orphan may be a manifest that another node has queued as such. That node must free
-            // the listed extents first, so a non-replica waits for the full grace period.
+            // An extent that this node queued as an orphan may be a manifest. A replica of the
+            // object must first free the extents that the manifest lists, so a non-replica waits
+            // for the full grace period.
             let is_replica = plan.is_owner(self.catalog.coordinator.site().node);
             let wait = if is_replica { wait } else { wait.max(full_grace) };
             let wait = wait + grace / STEPS_PER_GRACE * place;

@@ -6,6 +6,9 @@
 //! shard also handles the bucket's uploads. Every action uses the same code path as a client
 //! request.
 //!
+//! The *rank* of a version is its [`VersionPosition`]: current, noncurrent, or a delete marker with
+//! no older versions.
+//!
 //! # Failure cases
 //! - *The object was overwritten after it was listed.* The deletion is conditional on the exact
 //!   write that was listed.

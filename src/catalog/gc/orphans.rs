@@ -74,7 +74,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// The limit on scanning. Each pass reads all extent rows, and this takes at most
-/// `1 / PARTS_READING` of the time.
+/// `1 / SCAN_TIME_DIVISOR` of the time.
 const SCAN_TIME_DIVISOR: u32 = 10;
 
 /// The pause after each key that required remote reads.

@@ -122,7 +122,7 @@ impl Format for GcEntry {
     const NUMBER: u16 = 1;
 }
 
-/// The key of an [`GcEntry`]. The entries of one object are adjacent.
+/// The key of a [`GcEntry`]. The entries of one object are adjacent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::catalog) struct GcEntryKey {
     pub(in crate::catalog) partition: Partition,
@@ -343,7 +343,7 @@ fn corrupt_error(error: &dyn std::fmt::Display) -> ReplicationError {
     ReplicationError::Damaged(error.to_string())
 }
 
-/// Converts the ID of an [`GcEntryKey`] to an upload ID.
+/// Converts the ID in a [`GcEntryKey`] to an upload ID.
 pub(in crate::catalog) fn upload_id(id: [u8; 16]) -> UploadId {
     UploadId::from_bytes(id)
 }

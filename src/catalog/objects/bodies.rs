@@ -144,6 +144,7 @@ impl Catalog {
     }
 
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
+    /// `started_at` holds the pieces that were already read from `body`.
     pub(in crate::catalog) async fn stream_body(
         &self,
         params: BlobWriteParams,

@@ -187,7 +187,7 @@ impl Inspected {
 }
 
 impl Catalog {
-    /// Checks one page of the objects in the index shard with this `routing` key.
+    /// Checks one page of the objects in the index shard that has the routing key `routing`.
     ///
     /// # Errors
     /// Returns an [`InspectError`] if no replica of the shard can be listed.

@@ -41,8 +41,8 @@ use crate::types::{Code, Key};
 /// too long ago.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The timeout and the polling interval for waiting until all replicas of a new extent have their
-/// shares.
+/// The timeout and the polling interval for waiting until every node of a new extent has stored its
+/// share, which is a full replica or one fragment.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(30);
 const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -1,10 +1,14 @@
 //! The background job that re-encodes stored bodies to match the current form of their storage
-//! class.
+//! class. A form is either replication or a specific erasure code.
 //!
 //! The first live replica of each index shard is responsible for that shard. The job counts the
 //! shard's bodies that differ from the [policy](super::encoding_policy), rewrites them, and counts
 //! again. It checks a shard when the node starts, when the policy changes, when a record with a
 //! mismatching extent arrives, and once a day.
+//!
+//! A *shrinking plan* is a membership change that shortens the preference lists by removing nodes.
+//! An extent is *too wide* if it has more fragments than storage nodes would remain. The plan waits
+//! until every shard is *cleared*, which means that it is known to hold no such extent.
 //!
 //! # Invariants
 //! 1. A record references a new extent only after every replica or fragment of that extent is
@@ -13,7 +17,7 @@
 //! 2. Only the location of the body changes. The stored bytes are copied unchanged, so no key is
 //!    needed.
 //! 3. A rewrite never overrides a client's write. It uses Paxos in strong buckets, and a
-//!    [revision](crate::replication::Stamps::revise) elsewhere.
+//!    [revision](crate::replication::QuorumCoordinator::revise) elsewhere.
 //! 4. A shard is cleared for a shrinking plan only by a complete count that found no extent that is
 //!    too wide. That count must start after all requests that could still commit such an extent
 //!    have ended.
@@ -26,7 +30,7 @@
 //! - *A body moves during a count.* Bodies move from uploads to current objects to noncurrent
 //!   versions, and the count visits the tables in that order.
 //! - *A PUT starts before a plan and ends after the count.* Before the PUT commits, the writer
-//!   converts extents that no longer fit to replicas.
+//!   falls back to replication for each extent whose code no longer fits.
 //! - *A body cannot be read.* The job retries with backoff and reports the key. The body blocks a
 //!   shrinking plan unless all remaining nodes confirm that too few fragments exist to reconstruct
 //!   it.

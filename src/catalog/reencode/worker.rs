@@ -60,18 +60,19 @@ static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const REVIEW_FACTOR: u32 = 200;
 
-/// The time after which a step starts no further body.
+/// The time after which a step does not start on another body.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
-/// The longest pause after a page for which no plan is waiting.
+/// The longest pause after a page of a count. There is no such pause while a plan waits for the
+/// shard.
 const PAGE_REST_MAX: Duration = Duration::from_millis(500);
 
 /// The disk usage, in percent, at which rewrites stop. It is above the usage at which the collector
 /// shortens the read grace period, so replaced extents are freed quickly and the job can continue.
 const USED_PERCENT_MAX: u64 = 92;
 
-/// A code is used only if all its nodes are up in at least one of every this many partitions. The
-/// writer tries 16 partitions.
+/// A code is used only if all its nodes are up in at least `1 / PARTITIONS_PER_USABLE` of the
+/// partitions. The writer tries 16 partitions.
 const PARTITIONS_PER_USABLE: usize = 3;
 
 /// The number of consecutive failures after which a shard counts as stuck.

@@ -76,7 +76,7 @@ impl RewrapPosition {
 
 impl KeyRotation<'_> {
     /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty
-    /// for the first page, and [`Rewrapped::next`] for later pages.
+    /// for the first page, and [`RewrapResult::next`] for later pages.
     ///
     /// # Errors
     /// Returns [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that

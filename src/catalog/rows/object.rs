@@ -287,7 +287,7 @@ impl ObjectRow {
         Some(ObjectRecord { version, ..self.object.as_ref()?.head(key, modified) })
     }
 
-    /// Works like [`ObjectRow::head`] on an encoded row. The replication version makes up half of a
+    /// Works like [`ObjectRow::head`] on an encoded row. The `version` field makes up half of a
     /// row, so only its time is decoded.
     pub(crate) fn decode_listing_entry(
         stored: &[u8],

@@ -184,7 +184,8 @@ enum OldAlgorithm {
     Sha256,
 }
 
-/// Those releases would treat a record as corrupt if a list contained another algorithm.
+/// Older releases would treat a record as corrupt if a checksum list contained an unknown
+/// algorithm.
 #[test]
 fn releases_with_fewer_algorithms_read_every_list_of_checksums() {
     for algorithm in ChecksumAlgorithm::ALL {
@@ -325,7 +326,7 @@ fn partial_decoding_matches_full_decoding() {
     }
 }
 
-/// Those releases would serve the ciphertext and drop the key.
+/// Releases without encryption support would serve the ciphertext and drop the key.
 #[test]
 fn encrypted_record_uses_a_format_that_old_releases_reject() {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_016, code: None };

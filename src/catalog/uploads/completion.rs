@@ -406,8 +406,8 @@ impl Uploads<'_> {
             // request's acknowledged completion could be mistaken for the base.
             let current = self.current_record(bucket, key).await?.map(|head| head.order);
             let (row, served) = self.read_upload(bucket, key, pending.upload).await?;
-            // Another request finished the completion and created the object. With `overtaken` set,
-            // it would have created none.
+            // Another request finished the completion and created the object. If `outcome_unknown`
+            // were set, that request would have created no object.
             if let UploadKind::Upload {
                 state: UploadState::Completed { head, modified, outcome_unknown: false },
                 ..

@@ -60,7 +60,8 @@ impl Uploads<'_> {
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
         let mut open = self.get(bucket, key, upload).await?;
-        // A customer key that the upload does not have is rejected below, and must not change the upload.
+        // If the request has a customer-provided key, it is rejected below, so the upload must not
+        // be changed.
         if open.object.encryption.is_none() && part.clients_key.is_none() {
             open = Box::pin(self.encrypt_upload(bucket, open)).await?;
         }

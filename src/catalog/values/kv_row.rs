@@ -42,19 +42,19 @@ static SIBLINGS_CREATED: LazyLock<IntCounter> = LazyLock::new(|| {
 /// The maximum number of siblings per key, including tombstones.
 ///
 /// A replica rejects a write that would leave more siblings, even if the write supersedes some.
-/// Replicas that were partitioned may merge to a larger set. No value is dropped then, and the key
-/// accepts only writes that bring it back within the limit.
+/// After a network partition, a merge may produce a larger set. No value is dropped then, and the
+/// key accepts only writes that bring it back within the limit.
 ///
-/// No replica therefore holds more than this many siblings whose versions one node assigned: a
-/// replica that has seen that node's latest write has also dropped the siblings that the node had
-/// dropped. Regardless of client behavior, a key has at most this limit times the number of
-/// replicas. Allowing partial resolutions above the limit would break that bound, because every
-/// network partition and every race could add siblings.
+/// The limit therefore applies separately to each node that assigns versions: a replica that has
+/// seen a node's latest write has also dropped the siblings that the node had dropped. Regardless
+/// of client behavior, a key has at most this limit times the number of replicas. Allowing partial
+/// resolutions above the limit would break that bound, because every network partition and every
+/// race could add siblings.
 ///
 /// Only nodes without any state for the key, such as a fallback node that replaces all replicas,
 /// can add more. Their contribution is unbounded, so a row of any size must be transferable
-/// ([`call_large`](crate::net::call_large)). A row is always sent in full, because the
-/// version vector of a partial row would cover writes whose successors are missing.
+/// ([`call_large`](crate::net::call_large)). A row is always sent in full, because the version
+/// vector of a partial row would cover writes whose successors are missing.
 pub(crate) const SIBLINGS_MAX: usize = 16;
 
 /// The maximum total size of a key's values, in bytes. It is enforced like [`SIBLINGS_MAX`].

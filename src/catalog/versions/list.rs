@@ -58,9 +58,9 @@ pub struct ListedVersion {
 }
 
 impl ListedVersion {
-    /// Returns a deletion that expires this version only if it is unchanged and still has `rank`.
-    /// Returns `None` if `rank` is `Current` but a concurrent update prevented the listing from
-    /// identifying the current write.
+    /// Returns a deletion that expires this version only if it is unchanged and still has the
+    /// position `rank`. Returns `None` if `rank` is `Current` but a concurrent update prevented the
+    /// listing from identifying the current write.
     #[must_use]
     pub fn expiry(&self, rank: VersionPosition) -> Option<DeletionRequest> {
         match rank {

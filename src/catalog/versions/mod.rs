@@ -10,8 +10,9 @@
 //!    leaves the object record. The object record is replaced only if it still matches the stored
 //!    copy.
 //! 2. A version moves from the object record to its own row once, and never moves back. If such a
-//!    version becomes current again, the object record points to its row (`Place::OwnRow`). A
-//!    version's tags and locks are therefore updated in only one place at a time.
+//!    version becomes current again, the object record points to its row
+//!    (`VersionLocation::OwnRow`). A version's tags and locks are therefore updated in only one
+//!    place at a time.
 //! 3. A key without an object record, or with a tombstone, has no versions. The object records
 //!    alone determine whether a bucket is empty.
 //! 4. At most one version has the ID `null`: either the current version, or the version that the
@@ -19,18 +20,18 @@
 //!
 //! # Failure cases
 //! - *Two PUTs race.* Both store identical copies of the current version, and one of them swaps the
-//!   object record. The other finds a record that it has not stored and retries with that record.
-//!   Both PUTs become versions.
+//!   object record. The other PUT finds that the record has changed and retries with the new
+//!   record. Both PUTs become versions.
 //! - *A slow PUT stores a version that has since been deleted or changed.* A row records which
 //!   write of the object record it copies, and only a copy of a later write can replace it. A
 //!   deleted version leaves a tombstone. After tombstones are purged, writes that started earlier
 //!   are rejected.
-//! - *The current version is deleted.* The deletion first writes a tombstone to the version's row,
-//!   which identifies the write of the object record that it applies to. It then points the object
-//!   record to the newest remaining row. If it is interrupted between these steps, the object
-//!   record is unchanged, and the next deletion or read that encounters the tombstone finishes the
-//!   deletion. If the object record was changed in the meantime, for example by a legal hold, the
-//!   tombstone has no effect.
+//! - *The current version is deleted.* The deletion first writes a tombstone to the version's row.
+//!   The tombstone identifies the write of the object record that it applies to. The deletion then
+//!   points the object record to the newest remaining row. If the deletion is interrupted between
+//!   these steps, the object record is unchanged, and the next deletion or read that encounters the
+//!   tombstone finishes the work. If the object record was changed in the meantime, for example by
+//!   a legal hold, the tombstone has no effect.
 //! - *A version is deleted just as it becomes current.* The deleting request checks the object
 //!   record afterwards and corrects it before responding.
 //! - *A lock is set while the version is being deleted.* Both requests update the same record, so

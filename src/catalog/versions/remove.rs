@@ -46,8 +46,8 @@ pub struct DeletionRequest {
     pub condition: WriteCondition,
     /// The retention mode that the request bypasses.
     pub bypass: Bypass,
-    /// The expected name and rank of the version. Since the caller listed it, another version may
-    /// have become `null`, or a noncurrent version may have become current.
+    /// The expected name and position of the version. After the caller listed the version, another
+    /// version may have become `null`, or a noncurrent version may have become current.
     pub seen: Option<(VersionName, VersionPosition)>,
 }
 
@@ -190,7 +190,7 @@ impl Catalog {
         Ok(DeletionResult { is_marker: stored.object.is_none(), ..absent })
     }
 
-    /// Returns whether the version `name` still has `rank`.
+    /// Returns whether the version `name` still has the position `rank`.
     async fn has_rank(
         &self,
         bucket: &BucketRecord,
