@@ -111,5 +111,5 @@ fn row_pages() {
 
 #[test]
 fn verification_records() {
-    stored_values("proofs", &[VerificationState { last: proof(), full: Some(TIME) }]);
+    stored_values("verification records", &[VerificationState { last: proof(), full: Some(TIME) }]);
 }

@@ -136,13 +136,13 @@ fn lost_writes_and_gc_entries() {
     ];
     let namers = Some(Referrers::Since(TIME));
     stored_values(
-        "unrefs",
+        "gc entries",
         &kinds.map(|kinds| GcEntry { kind: kinds, n: 3, since: TIME, referrers: namers }),
     );
     let object =
         ObjectName { routing: Bytes::from_static(b"routing"), sort: Bytes::from_static(b"key") };
     let name = GcEntryKey { partition: Partition(7), object, id: [9; 16] };
-    Target::binary("unref keys", [name.key().to_vec()]).run(|input| {
+    Target::binary("gc entry keys", [name.key().to_vec()]).run(|input| {
         match GcEntryKey::parse(input) {
             None => "rejected".to_owned(),
             Some(name) => {

@@ -12,7 +12,7 @@ use std::ptr;
 
 use libfuzzer_sys as _;
 
-use super::{INPUT_MAX, SECONDS, Target};
+use super::{DEFAULT_SECONDS, INPUT_MAX, Target};
 
 type Read<'a> = &'a mut dyn FnMut(&[u8]) -> String;
 
@@ -51,23 +51,23 @@ extern "C" fn read_one(input: *const u8, length: usize) -> c_int {
     0
 }
 
-/// Writes the target's seed corpus and dictionary to `folder` if `FUZZ_TARGET` is unset. If that
+/// Writes the target's seed corpus and dictionary to `directory` if `FUZZ_TARGET` is unset. If that
 /// variable names this target, fuzzes it for `FUZZ_SECONDS` and exits the process.
-pub(super) fn run(target: &Target, folder: &Path, read: Read<'_>) {
+pub(super) fn run(target: &Target, directory: &Path, read: Read<'_>) {
     let name = target.name.replace(' ', "-");
-    let (corpus, words) = (folder.join(&name), folder.join(format!("{name}.words")));
+    let (corpus, words) = (directory.join(&name), directory.join(format!("{name}.words")));
     match std::env::var("FUZZ_TARGET") {
         Err(_) => {
-            note(target, &corpus, &words);
+            write_seed_files(target, &corpus, &words);
             let thread = std::thread::current();
             println!("target {name} {}", thread.name().unwrap_or_default());
         }
-        Ok(chosen) if chosen == name => fuzz(folder, [&corpus, &words], &mut (target, read)),
+        Ok(chosen) if chosen == name => fuzz(directory, [&corpus, &words], &mut (target, read)),
         Ok(_) => {}
     }
 }
 
-fn note(target: &Target, corpus: &Path, words: &Path) {
+fn write_seed_files(target: &Target, corpus: &Path, words: &Path) {
     std::fs::create_dir_all(corpus).unwrap();
     for (number, input) in target.corpus.iter().enumerate() {
         std::fs::write(corpus.join(format!("own-{number}")), input).unwrap();
@@ -79,14 +79,14 @@ fn note(target: &Target, corpus: &Path, words: &Path) {
     std::fs::write(words, target.words.iter().map(quoted).collect::<String>()).unwrap();
 }
 
-fn fuzz(folder: &Path, [corpus, words]: [&Path; 2], running: &mut (&Target, Read<'_>)) {
-    let seconds = std::env::var("FUZZ_SECONDS").unwrap_or_else(|_| SECONDS.to_string());
+fn fuzz(directory: &Path, [corpus, words]: [&Path; 2], running: &mut (&Target, Read<'_>)) {
+    let seconds = std::env::var("FUZZ_SECONDS").unwrap_or_else(|_| DEFAULT_SECONDS.to_string());
     let arguments = [
         "fuzz".to_owned(),
         format!("-max_total_time={seconds}"),
         format!("-max_len={INPUT_MAX}"),
         format!("-dict={}", words.display()),
-        format!("-artifact_prefix={}/found-", folder.display()),
+        format!("-artifact_prefix={}/found-", directory.display()),
         "-use_value_profile=1".to_owned(),
         "-print_final_stats=1".to_owned(),
         corpus.display().to_string(),

@@ -115,8 +115,8 @@ impl Target {
     pub(crate) fn run(mut self, mut read: impl FnMut(&[u8]) -> String) {
         assert!(!self.corpus.is_empty(), "target {} has an empty seed corpus", self.name);
         #[cfg(feature = "guided-fuzzing")]
-        if let Some(folder) = std::env::var_os("FUZZ_FOLDER") {
-            return guided::run(&self, folder.as_ref(), &mut read);
+        if let Some(directory) = std::env::var_os("FUZZ_FOLDER") {
+            return guided::run(&self, directory.as_ref(), &mut read);
         }
         let number =
             |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<f64>().ok());

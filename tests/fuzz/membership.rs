@@ -65,7 +65,7 @@ fn address_book_entries_and_identities() {
         knows_kept: true,
         revision: 1,
     };
-    stored_values("acquaintances", &[entry]);
+    stored_values("address book entries", &[entry]);
     let identity = Identity {
         format: 1,
         cluster: Some(ClusterId::from_bytes([2; 16])),
@@ -85,7 +85,7 @@ fn address_book_entries_and_identities() {
 fn heartbeats() {
     let corpus = ["1.00000000000000ff.77".to_owned()];
     let words = [".", "-1", "4294967296", "18446744073709551616", "f", "+"];
-    Target::text("heartbeats", corpus, words).run(|input| {
+    Target::text("liveness markers", corpus, words).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match text.parse::<LivenessMarker>() {
             Ok(sign) => {

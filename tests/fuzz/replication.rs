@@ -199,7 +199,7 @@ fn hints_and_purge_watermarks() {
     let hint = |bytes| HintRow { n: 3, since: TIME, bytes };
     stored_values("hints", &[hint(Some(1_000)), hint(None)]);
     stored_values(
-        "floors",
+        "purge watermarks",
         &[Watermark { fence: TIME, purged: HybridTime(7) }, Watermark::default()],
     );
 }
