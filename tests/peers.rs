@@ -838,8 +838,8 @@ fn dual_stack_node_communicates_with_ipv4_peer() {
     }
 }
 
-/// Builds a gossip message in chitchat's wire format that lists `incarnations` incarnations of another
-/// node.
+/// Builds a gossip message in chitchat's wire format that lists the given number of incarnations of
+/// another node.
 fn gossip_of(incarnations: u16) -> Bytes {
     let mut bytes = [45_139_u16.to_le_bytes(), [0, 0], incarnations.to_le_bytes()].concat();
     for incarnation in 0..incarnations {

@@ -42,7 +42,7 @@ pub struct ActorEpochs {
     next: AtomicU64,
     /// The lowest usable epoch for all keys.
     min_epoch: AtomicU64,
-    /// The lowest usable epoch per slot. It applies if it is higher than `since`.
+    /// The lowest usable epoch per slot. It applies if it is higher than `min_epoch`.
     pages: Box<[OnceLock<Page>]>,
 }
 

@@ -50,8 +50,9 @@ impl Encryptor {
         Ok(Self { cipher: key.body(salt)?, next: 0, pending: BytesMut::new() })
     }
 
-    /// Consumes up to one block from `plaintext`. Returns an encrypted block once more input shows that
-    /// it is not the last one. Call it repeatedly until `plaintext` is empty.
+    /// Consumes up to one block from `plaintext`. An encrypted block is returned only after further
+    /// input shows that it is not the last block. Call this method repeatedly until `plaintext` is
+    /// empty.
     ///
     /// # Errors
     /// Never fails in practice; see [`Encryptor::new`].

@@ -1,8 +1,8 @@
 //! Serialization and checksums: peer messages, versioned storage formats and hash functions.
 //!
 //! # Invariants
-//! 1. Every stored value starts with its format number. A newer, unknown number causes an error
-//!    that names the type, and is never decoded on a guess (`tests/upgrade.rs`).
+//! 1. Every stored value starts with its format number. A value with an unknown, newer number is
+//!    never decoded, and causes an error that names the type (`tests/upgrade.rs`).
 //! 2. Trailing bytes are an error, so a decoded value always spans the entire input.
 //! 3. Integers are little-endian, except in keys whose byte order must match their numeric order.
 

@@ -27,8 +27,9 @@ const fn missing_features() -> Vec<&'static str> {
     Vec::new()
 }
 
-/// Reads CPUID directly, because `is_x86_feature_detected!` is always true for a feature that was enabled at compile
-/// time. The bit numbers are from the description of CPUID in Intel's Software Developer's Manual, volume 2A.
+/// Reads CPUID directly, because `is_x86_feature_detected!` is always true for a feature that was
+/// enabled at compile time. The bit numbers are from the description of CPUID in Intel's Software
+/// Developer's Manual, volume 2A.
 #[cfg(target_arch = "x86_64")]
 #[allow(unsafe_code, unused_unsafe, reason = "CPUID is an unsafe function in Rust 1.92")]
 fn missing_features() -> Vec<&'static str> {

@@ -61,7 +61,7 @@ impl NextStep {
         Self { pause: Some(pause), ..Self::default() }
     }
 
-    /// Schedules the step for when `by` is notified.
+    /// Schedules the step to run when `by` is notified.
     #[must_use]
     pub fn called(by: &Arc<Notify>) -> Self {
         Self { notify: Some(Arc::clone(by)), ..Self::default() }

@@ -36,7 +36,8 @@ use super::state::MembershipState;
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum time that a proposer waits for nodes on behalf of another node.
+/// The maximum time that a proposer waits for nodes to come up when it serves a forwarded
+/// `cluster init`.
 const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The grace period for a name or address conflict. A stopped node briefly still appears up, and a
@@ -77,7 +78,7 @@ pub struct Membership {
     pub(super) install_lock: tokio::sync::Mutex<()>,
     /// A lock that serializes creation of the first layout, which all nodes may request at once.
     init_lock: tokio::sync::Mutex<()>,
-    /// Whether this node joined an existing cluster and has not yet handled that event.
+    /// Whether this node has joined an existing cluster and has not yet handled the join.
     joined_existing_cluster: AtomicBool,
     pub(super) rebuild_approvals: RebuildApprovals,
 }

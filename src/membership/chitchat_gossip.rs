@@ -22,7 +22,7 @@ use std::time::Duration;
 use anyhow::Context;
 use async_trait::async_trait;
 use bytes::Bytes;
-use chitchat::transport::{Socket, Transport as GossipRoad};
+use chitchat::transport::{Socket, Transport as ChitchatTransport};
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable,
     FailureDetectorConfig, NodeState, Serializable, spawn_chitchat,
@@ -78,9 +78,9 @@ impl GossipConfig {
     pub const INTERVAL: Duration = Duration::from_millis(250);
     /// The phi value above which a node is considered down. With a window of two samples and
     /// chitchat's prior of five intervals, the mean stays close to the interval, so the detector
-    /// acts like a timeout of about 7 intervals. At 250 ms, it detects a killed node after about 2
-    /// s and tolerates a pause of 1 s. The timeout grows on slow networks, where heartbeats arrive
-    /// less often.
+    /// acts like a timeout of about 7 intervals. At 250 ms, it detects a killed node after about
+    /// two seconds and tolerates a pause of one second. The timeout grows on slow networks, where
+    /// heartbeats arrive less often.
     pub const PHI_THRESHOLD: f64 = 8.5;
     /// The number of heartbeat intervals in the failure detector's sampling window.
     pub const WINDOW: usize = 2;
@@ -445,7 +445,7 @@ struct GossipTransport {
 }
 
 #[async_trait]
-impl GossipRoad for GossipTransport {
+impl ChitchatTransport for GossipTransport {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
         let cluster_id = self.cluster_id.clone();
@@ -471,8 +471,9 @@ impl Socket for GossipSocket {
             let packet = self.inbox.recv().await.context("peer transport stopped")?;
             let mut bytes = &packet.message[..];
             match ChitchatMessage::deserialize(&mut bytes) {
-                // The name is derived from the cluster secret, so it differs between nodes during a rotation. The
-                // TLS handshake has already proven that the sender shares a secret with this node.
+                // The cluster name is derived from the cluster secret, so it differs between nodes
+                // during a rotation. The TLS handshake has already proven that the sender shares a
+                // secret with this node.
                 Ok(ChitchatMessage::Syn { digest, .. }) => {
                     let cluster_id = self.cluster_id.clone();
                     return Ok((packet.address, ChitchatMessage::Syn { cluster_id, digest }));

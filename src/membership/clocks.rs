@@ -57,8 +57,8 @@ pub struct PeerClocks {
     readings: Mutex<BTreeMap<NodeId, ClockReading>>,
 }
 
-/// Returns how far a peer's clock is ahead, in milliseconds. The peer reported the time `peer_time` for
-/// a request that was sent at `sent` and completed at `received`.
+/// Returns how far a peer's clock is ahead, in milliseconds. The peer reported `peer_time` in
+/// response to a request that was sent at `sent` and completed at `received`.
 #[must_use]
 pub(super) fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: UnixMillis) -> i64 {
     let midpoint = sent.0 / 2 + received.0 / 2;

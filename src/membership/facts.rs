@@ -31,7 +31,8 @@ pub const CLASSES: &str = "classes";
 pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
-/// The feature revision of this release. Raise it for a feature that older members would ignore or misread.
+/// The feature revision of this release. Raise it for a feature that older members would ignore or
+/// misread.
 pub const CURRENT_REVISION: u32 = 1;
 
 /// Returns the feature revision in a node's facts.

@@ -5,9 +5,9 @@
 //! back.
 //!
 //! After a start, the node creates no new marker until a majority of members has compared the
-//! stored one with its records. The boot counter alone is not enough, because it grows with every
-//! start, even while the node is isolated. A new marker would hide the rollback, whereas the old
-//! marker reveals it after any number of restarts.
+//! stored marker with their own records. The boot counter alone is not enough, because it grows
+//! with every start, even while the node is isolated. A new marker would hide the rollback, whereas
+//! the old marker reveals it after any number of restarts.
 
 use std::fmt;
 use std::str::FromStr;

@@ -6,9 +6,9 @@
 //! 2. Replica placement comes only from the decided [`Layout`](crate::ring::Layout).
 //! 3. A node that has a cluster ID rejects any other cluster ID.
 //! 4. A node activates a layout only after storing it durably.
-//! 5. A node never answers for data that it has lost. With a wiped data directory, it rejoins as
-//!    *rebuilding*. With a data directory that is older than its peers' records, it stops and never
-//!    starts on that directory again.
+//! 5. A node never serves as a replica for data that it has lost. If its data directory was wiped,
+//!    the node rejoins as *rebuilding*. If the directory is older than its peers' records, the node
+//!    stops and never starts on that directory again.
 
 mod address_book;
 mod bootstrap;

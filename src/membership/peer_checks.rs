@@ -21,7 +21,8 @@ use super::incarnations::{IncarnationRecord, LivenessMarker, StartupState, check
 
 /// The interval between rounds once the data directory is confirmed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// The interval until then. It is short so that clock skew or a rollback is detected early.
+/// The interval between rounds until the data directory is confirmed. It is short so that clock
+/// skew or a rollback is detected early.
 const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for reading a peer's clock. With a longer round trip, network delay would dominate
 /// the reading.

@@ -49,8 +49,8 @@ impl Registry {
         self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
     }
 
-    /// Rejects a newer setting if any member runs a release that would drop it while changing
-    /// another setting.
+    /// Fails if any member runs a release without the newer settings. Such a member would drop
+    /// those settings when it changes another one.
     pub(super) fn require_setting_support(&self) -> Result<(), RegistryError> {
         let Some(outdated) = self.coordinator.member_behind()? else { return Ok(()) };
         let reason = format!(

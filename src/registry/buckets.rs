@@ -24,7 +24,7 @@ use super::settings::BucketSettings;
 const DEFAULT_REPLICATION_FACTOR: u8 = 3;
 /// Number of index shards across which a bucket's keys are spread.
 const INDEX_SHARDS: u16 = 16;
-/// Maximum time for which this node waits to learn of a bucket change that a replica already knows.
+/// Maximum time that this node waits for a bucket change that another replica has already applied.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which a waiting node checks whether a change has arrived.
 pub(super) const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -176,8 +176,9 @@ impl Registry {
         }
     }
 
-    /// Applies a change that writes depend on, and increments the bucket epoch. Returns only when
-    /// so many members have the new epoch that no write from an older epoch can be acknowledged.
+    /// Applies a change that writes depend on, and increments the bucket epoch. Returns only after
+    /// enough members have the new epoch to prevent any write from an older epoch from being
+    /// acknowledged.
     pub(super) async fn apply_with_new_epoch(
         &self,
         name: &BucketName,

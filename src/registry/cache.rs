@@ -347,8 +347,9 @@ impl Tables {
 
     /// Returns the write path that applies to the rows of a routing key.
     ///
-    /// Once a bucket is no longer `strong`, its last-write-wins writes ignore Paxos promises, so a
-    /// Paxos round could overwrite them. A deleted bucket accepts no writes.
+    /// After a bucket stops being `strong`, its last-write-wins writes ignore Paxos promises. Paxos
+    /// rounds must then stop, because they could overwrite those writes. A deleted bucket accepts
+    /// no writes.
     fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {

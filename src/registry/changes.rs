@@ -184,7 +184,8 @@ impl Registry {
         let forwarded = match change_coordinator == self.coordinator.site().node {
             true => None,
             false => {
-                // The coordinator may have to wait out members that miss the change.
+                // The coordinator may have to wait until members that missed the change can no
+                // longer use their stale registry.
                 let timeout =
                     RESPONSE_TIMEOUT + max_registry_staleness(usize::from(MAX_REPLICATION_FACTOR));
                 Some(
@@ -222,8 +223,8 @@ impl Registry {
         }
     }
 
-    /// Fetches and merges the row that `change_coordinator` changed. Falls back to a full exchange if that
-    /// node's release cannot serve a single row.
+    /// Fetches and merges the row that `change_coordinator` changed. Falls back to a full exchange
+    /// if that node's release cannot serve a single row.
     async fn fetch_change(
         &self,
         change_coordinator: NodeId,
@@ -259,8 +260,8 @@ impl Registry {
                 Err(error) => return RegistryReply::Failed { error },
             }
         }
-        // No attempt had any effect, because a deletion that has fenced its bucket waits for the
-        // outcome instead of retrying.
+        // No attempt had any effect. A deletion that has already fenced its bucket never reaches
+        // this point, because it waits for the outcome instead of retrying.
         let reason =
             "the change repeatedly conflicted with concurrent changes to the same row".to_owned();
         let error = RegistryError::Unavailable { outcome: Outcome::None, reason };

@@ -23,12 +23,13 @@ const MAX_ACCESS_KEY_ID_LEN: usize = 128;
 const MIN_SECRET_LEN: usize = 8;
 
 impl Registry {
-    /// Creates a credential. The ID and secret are generated unless `supplied` supplies them.
+    /// Creates a credential. The access key ID and secret are taken from `supplied`, or generated
+    /// if it is `None`.
     ///
     /// # Errors
-    /// Returns [`RegistryError::CredentialExists`] if the ID is in use,
-    /// [`RegistryError::Refused`] if the supplied values are invalid, and
-    /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
+    /// Returns [`RegistryError::CredentialExists`] if the ID is in use, [`RegistryError::Refused`]
+    /// if the supplied values are invalid, and [`RegistryError::Unavailable`] if the metadata
+    /// voters have no quorum.
     pub async fn create_credential(
         &self,
         name: &str,
@@ -203,8 +204,9 @@ fn generate_credential(entropy: &dyn Entropy) -> (String, String) {
 
 /// Validates a user-supplied access key ID and secret.
 ///
-/// The minimum lengths reject the empty values of unset shell variables, which anyone could sign
-/// with. An access key ID must also be usable in the URL path that deletes it.
+/// The minimum lengths prevent an unset shell variable from creating an empty credential, which
+/// anyone could use. An access key ID must also be valid in a URL path, because the admin API
+/// addresses credentials by path.
 ///
 /// # Errors
 /// Returns [`RegistryError::Refused`] with the rule that was violated.

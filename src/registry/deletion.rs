@@ -48,7 +48,8 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::BucketNotEmpty`] or [`RegistryError::NoSuchBucket`]. Returns
     /// [`RegistryError::Unavailable`] if too many members are down. All members must be up if the
-    /// bucket has a sloppy level, or had one and its replicas have not been verified since.
+    /// bucket has a sloppy level, or if its replicas have not been verified since it left a sloppy
+    /// level.
     pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change(RegistryRequest::DeleteBucket { name, id }).await.map(drop)

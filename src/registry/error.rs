@@ -79,8 +79,8 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
-    /// Converts the error of a change that has already made a durable step. The rest of such a
-    /// change may still happen, so a retryable error becomes one with an unknown outcome.
+    /// Converts a retryable error into one with an unknown outcome. Call this after a change has
+    /// made a durable step, because the rest of the change may still take effect.
     #[must_use]
     pub(super) fn with_unknown_outcome(self) -> Self {
         let reason = match self {

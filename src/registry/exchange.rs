@@ -2,8 +2,9 @@
 //! and completes changes whose coordinator failed.
 //!
 //! Every two seconds, each member compares its tables with those of one peer. Members also exchange
-//! accepted Paxos values, so that a committed change is not lost with the only member that knew of
-//! it. A member acts only on values that are known to be committed.
+//! accepted Paxos values. A committed change therefore survives even if only one member knew that
+//! it was committed and that member is lost. A member acts only on values that are known to be
+//! committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -96,7 +97,8 @@ pub(super) struct TableSummary {
     undecided: Vec<Bytes>,
 }
 
-/// Summary of each table, with the edition from which it was computed.
+/// Summary of each table, with the table's change counter at the time that the summary was
+/// computed.
 pub(super) type TableSummaries = Mutex<BTreeMap<TableId, (FamilyVersion, TableSummary)>>;
 
 /// State of the exchange worker.
@@ -211,8 +213,8 @@ impl Registry {
         let voter_set = layout.deciders();
         let before: Vec<NodeId> =
             voter_set.shift.before.iter().map(|assignment| assignment.node).collect();
-        // During a change of the voter set, the old voters count, because the new voters may not
-        // have any data yet.
+        // During a change of the voter set, freshness is measured against the old voters, because
+        // the new voters may not have any data yet.
         let voters = if before.is_empty() { voter_set.nodes } else { before };
         let result = blocking(&context.tasks, move || freshness.update(&voters, me, now)).await;
         if let Some(Err(error)) = result {

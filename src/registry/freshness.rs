@@ -1,7 +1,7 @@
 //! Staleness tracking for the local replica of the registry.
 //!
-//! The replica is fresh as of the last time at which it held everything that a majority of the
-//! metadata voters held. Only voters count, because other members may be as new to the cluster as
+//! The *freshness time* is the last time at which the local replica had all rows of a majority of
+//! the metadata voters. Only voters count, because other members may have joined as recently as
 //! this node.
 
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 //!
 //! # Failure handling
 //! - *Writes at the old level are in flight.* The change starts a new bucket epoch. It is
-//!   acknowledged only when so many members reject older writes that none of those writes can be
-//!   acknowledged.
+//!   acknowledged only after enough members reject older writes to prevent those writes from
+//!   reaching a quorum.
 //! - *A write acknowledged at a sloppy level exists only on a fallback node or on one replica.* A
 //!   Paxos quorum might miss that write. A sloppy bucket must therefore become `strict` first. It
 //!   can become `strong` only after all hints have been delivered and all replicas have then been
@@ -105,7 +105,8 @@ impl Registry {
         if let Some(epoch) = transition_epoch {
             let bucket = LevelTransition { name, id, epoch, sloppy_until: SLOPPY_PERIOD_OPEN };
             if let Err(error) = self.record_sloppy_period_end(bucket).await {
-                // The level change has succeeded anyway, and `advance_level_transitions` records the end later.
+                // The level change has succeeded anyway, and `advance_level_transitions` records
+                // the end later.
                 tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
@@ -113,8 +114,8 @@ impl Registry {
     }
 
     /// Records the current time as the end of a bucket's sloppy period. All members must already
-    /// have the new level. Fails if any member still holds hints, because a hinted write may so far
-    /// have reached only one replica.
+    /// have the new level. Fails if any member still holds hints, because a hinted write may not
+    /// have reached all its replicas yet.
     async fn record_sloppy_period_end(
         &self,
         bucket: LevelTransition<'_>,

@@ -58,7 +58,8 @@ struct ShardLoss {
     /// The latest value of `detected` that the operator acknowledged.
     #[serde(rename = "a")]
     acknowledged: HybridTime,
-    /// Revision counter, and the acknowledged number of objects in the shard whose data is lost.
+    /// A revision counter, followed by the number of lost objects in the shard that the operator
+    /// acknowledged.
     #[serde(rename = "o")]
     objects: (u64, u64),
 }
@@ -110,7 +111,7 @@ impl LossRecords {
         self.shards.values_mut().for_each(|loss| loss.acknowledged = loss.detected);
     }
 
-    /// Returns the acknowledged number of objects in a shard whose data is lost.
+    /// Returns the number of lost objects in a shard that the operator acknowledged.
     #[must_use]
     pub fn acknowledged_objects(&self, shard: ShardId) -> u64 {
         self.shards.get(&shard).map_or(0, |loss| loss.objects.1)

@@ -5,8 +5,9 @@
 //! generation can unwrap its data keys until it is retired.
 //!
 //! Each generation is stored as a row in the credentials table, so it is committed with Paxos,
-//! replicated to every member and encrypted with the cluster secret. Its ID starts with [`KEY_ID_PREFIX`],
-//! which is invalid in an access key ID, so it cannot be used to sign requests.
+//! replicated to every member and encrypted with the cluster secret. A generation cannot be used to
+//! sign requests, because its ID starts with [`KEY_ID_PREFIX`], which is invalid in an access key
+//! ID.
 
 use std::fmt;
 use std::str::FromStr;

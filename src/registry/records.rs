@@ -93,8 +93,8 @@ impl fmt::Display for BucketName {
     }
 }
 
-/// ID of an account that can own buckets. Each credential has its own. Like an S3 canonical user
-/// ID, it has 64 hexadecimal digits.
+/// ID of an account that can own buckets. Each credential has its own account. Like an S3 canonical
+/// user ID, the ID has 64 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OwnerId(pub String);

@@ -76,8 +76,8 @@ pub(super) fn paxos_read(context: &NodeContext, tombstone: Bytes) -> PaxosOperat
 pub(super) enum Propagation {
     /// The quorum that committed the change.
     Quorum,
-    /// A majority of the replicas of every key in a bucket with this replication factor. Without
-    /// sloppy quorums, no write from before the change can then be acknowledged.
+    /// A majority of the replicas of every key in a bucket with this replication factor. This is
+    /// enough to fence earlier writes, unless the bucket uses sloppy quorums.
     ReplicaQuorums(u8),
     /// All members.
     AllMembers,
@@ -144,12 +144,12 @@ impl Registry {
         self.coordinator.replica().rows().stopped().is_none()
     }
 
-    /// Replaces the row `expected` (or no row, if `None`) with `next` by compare-and-swap. Commits the
-    /// change with a Paxos round and then sends it to all members.
+    /// Replaces the row `expected` (or no row, if `None`) with `next` by compare-and-swap. Commits
+    /// the change with a Paxos round and then sends it to all members.
     ///
     /// # Errors
-    /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then has
-    /// the current row, and the caller must recompute the change.
+    /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
+    /// has the current row, and the caller must recompute the change.
     pub(super) async fn replace<R: FullyReplicated>(
         &self,
         expected: Option<&R>,

@@ -57,8 +57,8 @@ pub(super) struct BucketRow {
     #[serde(default, skip_serializing_if = "BucketSettings::is_default")]
     pub(super) settings: Arc<BucketSettings>,
     /// End of the bucket's sloppy period, which is the time at which all members knew the new level
-    /// and held no hints. The value is [`SLOPPY_PERIOD_OPEN`] before that time, and is cleared once the
-    /// replicas have been verified in sync after it.
+    /// and held no hints. The value is [`SLOPPY_PERIOD_OPEN`] until the period ends. It is cleared
+    /// once a later repair has verified that the replicas are in sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sloppy_until: Option<HybridTime>,
     /// Epoch at which the bucket last stopped being `strong`, if it ever did.
@@ -139,7 +139,8 @@ impl BucketRow {
         self.level.is_sloppy() || self.sloppy_until.is_some()
     }
 
-    /// Returns the `former` list for the next bucket with this name.
+    /// Returns the IDs of the deleted buckets with this name, including this bucket, to be stored
+    /// in the row of a re-created bucket.
     pub(super) fn predecessors_for_successor(&self) -> Vec<BucketId> {
         let surplus = (self.former.len() + 1).saturating_sub(MAX_PREDECESSORS);
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()

@@ -110,7 +110,8 @@ impl SecretBox {
     /// Decrypts the output of [`SecretBox::seal`] for the same `id`.
     ///
     /// # Errors
-    /// Returns [`SecretDecryptionError`] if the key or the ID is wrong, or if the ciphertext was modified.
+    /// Returns [`SecretDecryptionError`] if the key or the ID is wrong, or if the ciphertext was
+    /// modified.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<String, SecretDecryptionError> {
         let previous =
             |error: SecretDecryptionError| self.previous.as_ref().ok_or(error)?.open(id, sealed);

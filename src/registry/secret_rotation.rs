@@ -23,8 +23,8 @@ use super::rows::CredentialRow;
 use super::secret_box::{SecretDecryptionError, SecretRole};
 use super::service::Registry;
 
-/// ID of the marker row. It has the prefix of named keys, so no release accepts it as an access key
-/// ID.
+/// ID of the rotation marker row. It has the prefix of named keys, so no release accepts it as an
+/// access key ID.
 pub(super) const ROTATION_MARKER_ID: &str = "key:#secret";
 /// Maximum number of rows that one call rewraps. The limit keeps admin requests short.
 const REWRAP_BATCH: usize = 100;

@@ -37,11 +37,11 @@ impl Registry {
         Tables::default().with::<BucketRow>().with::<CredentialRow>()
     }
 
-    /// Creates the registry on top of `copy`, which tracks the local replica of `coordinator`.
+    /// Creates the registry. `copy` is the cache that tracks the local replica of `coordinator`.
     ///
-    /// The registry authorizes requests for up to `max_staleness` while the node is cut off from the
-    /// majority. It serves lookups immediately, but does no background work until its workers are
-    /// started.
+    /// The registry authorizes requests for up to `max_staleness` while the node is cut off from
+    /// the majority. It serves lookups immediately, but does no background work until its workers
+    /// are started.
     ///
     /// # Errors
     /// Returns an error if the stored freshness time cannot be read.

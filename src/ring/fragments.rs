@@ -13,8 +13,9 @@ const BASELINE_REPLICATION_FACTOR: usize = 3;
 /// A summary of how a layout spreads erasure-coded fragments over zones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FragmentPlacement {
-    /// Element `i` is the highest zone load of any partition for a code with `i + 1` fragments. The
-    /// length equals the length of the shortest preference list.
+    /// The highest zone load of any partition, where element `i` applies to a code with `i + 1`
+    /// fragments. The zone load is the largest number of fragments in one zone. The vector is as
+    /// long as the shortest preference list.
     zone_loads: Vec<usize>,
 }
 

@@ -151,8 +151,9 @@ fn chain_to(reached: &[Reached], end: Rank) -> Vec<Move> {
     chain
 }
 
-/// Applies a chain, and then reuses its sequence of nodes on other partitions while `should_continue` returns
-/// true. One search thus serves many moves. Returns false if the first application fails.
+/// Applies a chain, and then reuses its sequence of nodes on other partitions while
+/// `should_continue` returns true. One search thus serves many moves. Returns false if the first
+/// application fails.
 fn apply_repeatedly(
     placement: &mut ReplicaPlacement<'_>,
     mut chain: Vec<Move>,

@@ -1,8 +1,9 @@
 //! The placement algorithm, which computes preference lists from the members.
 //!
-//! The first three slots of each list are placed with bounded loads and then balanced (`owners`,
-//! `repair`). The remaining slots are filled on a best-effort basis (`tail`). Assignments from the
-//! previous layout keep their slots where possible, so a change moves little data.
+//! The first three slots of each list are placed with bounded loads (`replica_placement`) and then
+//! balanced (`move_chains`). The remaining slots are filled on a best-effort basis (`tail`).
+//! Assignments from the previous layout keep their slots where possible, so a change moves little
+//! data.
 
 use super::preference::LIST_LENGTH_MAX;
 use super::replica_placement::{self, BALANCED_SLOTS};
@@ -29,12 +30,10 @@ impl PlacementTable {
         Self { width, cells: vec![VACANT; partitions as usize * width] }
     }
 
-    /// Returns the number of slots per row.
     pub(super) fn width(&self) -> usize {
         self.width
     }
 
-    /// Returns the number of rows.
     pub(super) fn partitions(&self) -> u32 {
         (self.cells.len() / self.width) as u32
     }

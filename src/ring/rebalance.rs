@@ -55,8 +55,8 @@ pub struct LayoutAssignment {
     /// The assigned node.
     #[serde(rename = "n")]
     pub node: NodeId,
-    /// The epoch in which the node became a replica, or last became one for a lower replication
-    /// factor.
+    /// The epoch in which the node became a replica. It is updated when the node moves up in the
+    /// preference list and thus becomes a replica for a lower replication factor.
     #[serde(rename = "s")]
     pub since: Epoch,
 }

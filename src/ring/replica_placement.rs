@@ -120,7 +120,7 @@ impl<'a> ReplicaPlacement<'a> {
         let choice = first_on_walk(&is_underloaded)
             .or_else(|| first_on_walk(&has_capacity))
             .or_else(|| self.least_loaded(|rank| has_capacity(rank) && admitted(rank)));
-        // If no eligible node has spare capacity, overload one node until `level` runs. The fair
+        // If no eligible node has spare capacity, overload one node until `balance` runs. The fair
         // shares form a feasible flow, so a chain of moves exists that removes the overload.
         if let Some(rank) = choice.or_else(|| self.least_loaded(admitted)) {
             self.assign(partition, slot, rank);

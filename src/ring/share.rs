@@ -19,7 +19,8 @@ pub(super) struct FairShares {
 }
 
 impl FairShares {
-    /// Computes the shares of all nodes for `partitions` partitions at replication factor `replicas`.
+    /// Computes the shares of all nodes for `partitions` partitions at replication factor
+    /// `replicas`.
     ///
     /// This is a water-filling algorithm: shares grow in proportion to capacity until all replicas
     /// are placed. A node is capped at one replica of every partition, and a zone stays within the

@@ -92,8 +92,8 @@ macro_rules! id {
 }
 
 id! {
-    /// Id of a node, stored in its identity file. A node with a wiped data directory never reuses
-    /// it.
+    /// Id of a node, stored in its identity file. A node with a wiped data directory gets a new id,
+    /// unless it rejoins as an existing member and is rebuilt.
     NodeId, "node id"
 }
 id! {

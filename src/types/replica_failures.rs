@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::id::NodeId;
 use super::naming::name_of;
 
-/// The reason that one node did not serve a request. The message does not identify the node.
+/// The reason why one node did not serve a request. The message does not identify the node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FailureCause {
     /// The failure detector reports the node as down, so no request was sent.

@@ -3,9 +3,9 @@
 //! messages, coordinator crashes, power loss, disk loss, anti-entropy and purges.
 //!
 //! In every state, the results returned to clients must be linearizable together with a new read
-//! from any majority. The tests then break each rule of `quorate::consensus::rules` and each duty
-//! of its drivers in turn, and require the search to find a violation. `docs/internals/paxos.md`
-//! describes the coverage.
+//! from any majority. The tests then break each rule of `quorate::consensus::rules` in turn, as
+//! well as each obligation of the code that drives the acceptor and proposer. The search must find
+//! a violation for each. `docs/internals/paxos.md` describes the coverage.
 
 mod history;
 mod plan;

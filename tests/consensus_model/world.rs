@@ -35,8 +35,8 @@ type Coordinator = Proposer<Content, Edit, FaultyRules>;
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Message {
-    /// A request to an acceptor, from an operation's coordinator, or from anti-entropy if `from` is
-    /// `None`.
+    /// A request to an acceptor. `from` is the operation whose coordinator sent it, or `None` for
+    /// anti-entropy.
     Request { to: u8, from: Option<usize>, asked: AcceptorRequest<Content> },
     /// A fast read of a node's accepted value.
     Read { to: u8, from: usize },

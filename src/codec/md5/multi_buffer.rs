@@ -310,14 +310,14 @@ mod tests {
         fn interleaved_inputs_have_correct_digests(
             steps in vec((0..11_usize, prop_oneof![0..130_usize, 0..150_000_usize], 0..12_u8), 0..80),
         ) {
-            let (crowd, noise) = (lane_group(), noise(1));
-            let mut inputs: Vec<HasherPair> = (0..11).map(|_| HasherPair::in_group(crowd)).collect();
+            let (group, noise) = (lane_group(), noise(1));
+            let mut inputs: Vec<HasherPair> = (0..11).map(|_| HasherPair::in_group(group)).collect();
 
             for (from, (which, length, ends)) in steps.into_iter().enumerate() {
                 inputs[which].update(&noise.slice(from..from + length));
                 if ends == 0 {
                     let (shared, plain) =
-                        std::mem::replace(&mut inputs[which], HasherPair::in_group(crowd)).digests();
+                        std::mem::replace(&mut inputs[which], HasherPair::in_group(group)).digests();
                     prop_assert_eq!(shared, plain);
                 }
             }
@@ -325,7 +325,7 @@ mod tests {
             for (shared, plain) in inputs.into_iter().map(HasherPair::digests) {
                 prop_assert_eq!(shared, plain);
             }
-            prop_assert_eq!(crowd.0.lock().len(), 0);
+            prop_assert_eq!(group.0.lock().len(), 0);
         }
     }
 

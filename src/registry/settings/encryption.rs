@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 pub struct DefaultEncryption {
     /// Key with which objects are encrypted.
     pub under: DefaultKey,
-    /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no other effect.
+    /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no
+    /// other effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bucket_key: bool,
     /// The rule's `BlockedEncryptionTypes`, if it has that element.

@@ -17,7 +17,7 @@ pub use crate::aliases::registry_settings_lifecycle::*;
 /// Length of a lifecycle day. Tests use shorter days.
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// One rule (`ClassRule`).
+/// One lifecycle rule (the `Rule` element).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LifecycleRule {

@@ -175,8 +175,9 @@ pub enum SettingsChange {
 }
 
 impl SettingsChange {
-    /// Returns whether releases older than [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES) lack
-    /// this setting. Such releases would drop it when they change another setting.
+    /// Returns whether this setting is unknown to releases that do not publish
+    /// [`SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES). Such
+    /// releases would drop it when they change another setting.
     pub(in crate::registry) fn is_unknown_to_old_releases(&self) -> bool {
         match self {
             Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,
@@ -188,7 +189,7 @@ impl SettingsChange {
     }
 
     /// Returns a description of the setting if it needs [upgraded
-    /// members](crate::registry::Directory::require_upgraded_members). An older node would not
+    /// members](crate::registry::Registry::require_upgraded_members). An older node would not
     /// enforce such a setting, or would deny every request because it cannot parse the policy.
     pub(in crate::registry) fn needs_upgraded_members(&self) -> Option<&'static str> {
         match self {

@@ -1,6 +1,6 @@
 //! A model check of reconfiguration under client load. It runs the production rules of
-//! `quorate::seats`, with the production acceptor and proposer, on one key through several
-//! consecutive changes. That module's comment lists what the model does not cover.
+//! `quorate::reconfiguration`, with the production acceptor and proposer, on one key through
+//! several consecutive changes. That module's comment lists what the model does not cover.
 //!
 //! In every state, the results returned to clients must be linearizable together with a new read
 //! from any majority of any epoch, and the replicas must be able to make progress. The tests then

@@ -166,7 +166,7 @@ pub(crate) fn majorities(replicas: usize) -> Vec<u8> {
     (0..1 << replicas).filter(least).collect()
 }
 
-/// Returns the ID of a node's first disk, or of its replacement if `name` includes [`ANEW`].
+/// Returns the ID of a node's first disk, or of its replacement if `name` includes [`WIPED`].
 pub(crate) const fn disk(name: u8) -> DiskId {
     DiskId::from_bytes([name; 16])
 }

@@ -113,7 +113,7 @@ pub(crate) struct ModelState {
     clients: Vec<Arc<Client>>,
     /// The decided assignments in order, followed by the competing proposal if there is one.
     assignments: Vec<Arc<ReplicaAssignments>>,
-    /// The number of decided entries in `seats`.
+    /// The number of decided entries in `assignments`.
     decided: usize,
     /// The node whose disk was wiped.
     wiped: Option<u8>,
@@ -350,8 +350,8 @@ impl Plan {
         Some(())
     }
 
-    /// Takes a snapshot of a previous replica for a merge, including the values that it accepted in
-    /// this epoch.
+    /// Takes a snapshot of a replica of the previous epoch, to be merged later. The snapshot
+    /// includes any value that the replica accepted in the current epoch.
     fn send_snapshot(&self, state: &mut ModelState, pair: Pair, epoch: usize) -> Option<()> {
         let assignments = Arc::clone(&state.assignments[epoch]);
         let mut source = (*state.nodes[pair.from]).clone();

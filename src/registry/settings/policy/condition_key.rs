@@ -61,8 +61,8 @@ const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
 
 /// Source of the values of condition keys for one request.
 pub trait ConditionContext {
-    /// Returns the values of `fact`. The list is empty if the request lacks the key. Returns `None`
-    /// if the values are not known yet.
+    /// Returns the values of a condition key. The list is empty if the request lacks the key.
+    /// Returns `None` if the values are not known yet.
     fn values(&self, fact: &ConditionKey) -> Option<Vec<String>>;
 }
 

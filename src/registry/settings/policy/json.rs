@@ -35,7 +35,7 @@ impl Json {
         }
     }
 
-    /// Works like [`Json::texts`], but also accepts numbers and booleans.
+    /// Works like [`Json::into_strings`], but also accepts numbers and booleans.
     pub(super) fn values(self) -> Option<Vec<String>> {
         let as_text = |value| match value {
             Self::Scalar(text) => Self::Text(text),

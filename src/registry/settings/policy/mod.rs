@@ -128,9 +128,9 @@ impl Policy {
         }
     }
 
-    /// Returns this policy with each principal replaced by the owner ID that `resolve_owner` resolves it
-    /// to. Owner IDs are used because an access key ID may later be reused for another account.
-    /// Returns `None` if the policy already uses only owner IDs.
+    /// Returns this policy with each principal replaced by its owner ID, as returned by
+    /// `resolve_owner`. Owner IDs are used because an access key ID may later be reused for another
+    /// account. Returns `None` if the policy already uses only owner IDs.
     ///
     /// # Errors
     /// Returns [`MalformedPolicy`] if a principal does not exist.

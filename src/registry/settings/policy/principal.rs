@@ -125,8 +125,8 @@ fn invalid(detail: &str) -> MalformedPolicy {
     MalformedPolicy::new(format!("Invalid principal in policy: {detail}"))
 }
 
-/// Returns the policy text with each principal replaced by the owner ID that `resolve_owner` resolves it
-/// to, or `None` if the policy already uses only owner IDs.
+/// Returns the policy text with each principal replaced by its owner ID, as returned by
+/// `resolve_owner`. Returns `None` if the policy already uses only owner IDs.
 ///
 /// # Errors
 /// Returns [`MalformedPolicy`] if a principal does not exist, because a denial for such a principal
