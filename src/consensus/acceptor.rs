@@ -156,8 +156,8 @@ impl<V: Content> Acceptor<V> {
             Request::Prepare { ballot, inquiry } => {
                 self.promised = ballot;
                 let accepted = self.standing(acceptor_context).cloned();
-                let evidence = inquiry
-                    .map(|incoming| self.report_attempts(rules, acceptor_context, &incoming));
+                let evidence =
+                    inquiry.map(|query| self.report_attempts(rules, acceptor_context, &query));
                 Effect::StoreThenAnswer(AcceptorResponse::Promised {
                     ballot,
                     accepted,

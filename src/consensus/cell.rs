@@ -17,7 +17,7 @@ use super::ballot::Ballot;
 pub struct Lineage {
     #[serde(rename = "o")]
     operations: Vec<OperationId>,
-    /// For each operation, the time of its own ballot in which it was applied.
+    /// For each operation, the time of the ballot in which it was applied.
     #[serde(rename = "t")]
     entered: Vec<HybridTime>,
     /// The latest ballot time of any dropped operation.

@@ -63,8 +63,8 @@ pub(super) struct Attempt {
     pub(super) accepted: BTreeSet<NodeId>,
     /// The nodes that never accepted the request and never will.
     pub(super) denied: BTreeSet<NodeId>,
-    /// The nodes that did not store the single request sent by this process. Anti-entropy may still
-    /// copy the value to them if another node stored it.
+    /// The nodes that did not store the request, which the proposer sent only once. Anti-entropy
+    /// may still copy the value to them if another node stored it.
     pub(super) untouched: BTreeSet<NodeId>,
     /// Whether the request went to a superseded voter configuration. If so, evidence from the
     /// current voters proves nothing.

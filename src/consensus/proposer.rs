@@ -22,12 +22,13 @@ use super::promises::{Attempt, Promises};
 use super::rules::{AttemptEvidence, Rules, Verdict};
 use super::voter_config::VoterConfig;
 
-/// The way in which the next attempt may start.
+/// The allowed start of the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RetryMode {
-    /// Like a first attempt, so an unconditional write may skip the prepare phase.
+    /// The attempt starts like a first attempt, so an unconditional write may skip the prepare
+    /// phase.
     AsNew,
-    /// Only with [`Proposer::prepare`].
+    /// The attempt must start with [`Proposer::prepare`].
     Prepared,
 }
 
@@ -40,12 +41,12 @@ pub enum Step<V> {
     Send(AcceptorRequest<V>),
     /// A majority now holds the operation's base value (R7). Prepare again immediately.
     Settled,
-    /// This attempt failed. Either give up, or back off (see [`Patience`](super::Patience)) and
-    /// retry with a ballot later than `above`.
+    /// This attempt failed. Either give up, or wait (see [`Backoff`](super::Backoff)) and retry
+    /// with a ballot later than `above`.
     Again {
         /// The time that the next ballot must exceed.
         above: HybridTime,
-        /// The way in which the next attempt may start.
+        /// The allowed start of the next attempt.
         opening: RetryMode,
     },
     /// The operation has finished with this outcome.
@@ -65,7 +66,7 @@ enum Purpose {
     Supersede,
 }
 
-/// The uses for which the base value is on enough replicas.
+/// The permitted uses of the base value, which depend on how many replicas hold it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct BaseSupport {
     /// The value may be returned to the client.
@@ -198,9 +199,8 @@ where
                 AcceptorResponse::Promised { ballot, accepted, testimony: report },
             ) if round.ballot == ballot => {
                 for attempt in &mut self.attempts {
-                    let denied =
-                        |may_return: &BTreeSet<Ballot>| may_return.contains(&attempt.ballot);
-                    if report.as_ref().is_some_and(|may_return| denied(&may_return.denied)) {
+                    let denied = |ballots: &BTreeSet<Ballot>| ballots.contains(&attempt.ballot);
+                    if report.as_ref().is_some_and(|report| denied(&report.denied)) {
                         attempt.denied.insert(from);
                     }
                 }
@@ -335,7 +335,7 @@ where
                 self.send_accept(ballot, RegisterValue { content, lineage }, Purpose::Apply)
             }
             None | Some(Decision::Mismatch) if support.may_return && !self.renews() => {
-                self.end(self.may_return(base))
+                self.end(self.outcome_for(base))
             }
             // Run an identity round, which writes the value to a majority before it is returned.
             None | Some(Decision::Mismatch) => {
@@ -352,7 +352,7 @@ where
         let (own, cell) = (round.ballot, round.cell.clone());
         match round.purpose {
             Purpose::WriteBack => {
-                self.end(self.may_return(ObservedValue { ballot: Some(own), cell }))
+                self.end(self.outcome_for(ObservedValue { ballot: Some(own), cell }))
             }
             Purpose::Supersede => self.end(Outcome::NotBegun),
             Purpose::CommitBase => {
@@ -421,8 +421,9 @@ where
         }
     }
 
-    /// Returns whether all voters may yet turn out to have rejected the current value. That would
-    /// prove that the attempt had no effect (R2), so the remaining responses are worth waiting for.
+    /// Returns whether the remaining responses could still show that all voters rejected the
+    /// current value. That would prove that the attempt had no effect (R2), so those responses are
+    /// worth waiting for.
     fn may_prove_void(&self) -> bool {
         let Phase::Accepting(round) = &self.phase else { return false };
         let Some(attempt) = self.attempts.iter().find(|attempt| attempt.ballot == round.ballot)
@@ -489,7 +490,7 @@ where
     }
 
     /// Returns the client's outcome for a value that a majority holds.
-    fn may_return(&self, seen: ObservedValue<V>) -> Outcome<V> {
+    fn outcome_for(&self, seen: ObservedValue<V>) -> Outcome<V> {
         match self.intent {
             Intent::Read | Intent::Renew => Outcome::Read(seen),
             Intent::Write(_) | Intent::Change(_) => Outcome::Mismatch(seen),

@@ -225,9 +225,9 @@ pub trait Rules {
     /// Returns whether a failed change may be reported as not applied without another round (R4).
     ///
     /// A minority may still hold the change, and a later round could build on it. That is
-    /// impossible if the nodes in `holders`, which accepted ballot `base_ballot`, are a majority, and
-    /// `base_ballot` is later than `last_attempt`, the change's last ballot. Otherwise, the base value must be
-    /// written back first.
+    /// impossible if `base_ballot` is later than the change's last ballot, `last_attempt`, and the
+    /// nodes that accepted `base_ballot` (`holders`) are a majority. Otherwise, the base value must
+    /// be written back first.
     fn is_buried(
         &self,
         config: &VoterConfig,

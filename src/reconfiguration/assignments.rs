@@ -41,7 +41,7 @@ pub enum ProposedReplica {
 pub struct ReplicaProgress {
     /// The replicas that count toward quorums.
     pub counting: BTreeSet<NodeId>,
-    /// The replicas that [hold all earlier decisions](super::Holding::is_settled).
+    /// The replicas that [hold all earlier decisions](super::ReplicaState::is_settled).
     pub settled: BTreeSet<NodeId>,
 }
 

@@ -1,10 +1,10 @@
 //! Reconfiguration: the rules for changing the replicas of a partition while clients read and
 //! write. This module performs no I/O.
 //!
-//! Each partition has a record of its replica assignments, [`ReplicaAssignments`], which is decided by Paxos. A
-//! change reassigns replicas and starts a new [`Epoch`](crate::ring::Epoch). There are no joint
-//! quorums. Instead, a joining replica accepts writes but does not count toward quorums until it
-//! holds every value that the previous replicas decided.
+//! Each partition has a record of its replica assignments, [`ReplicaAssignments`], which is decided
+//! by Paxos. A change reassigns replicas and starts a new [`Epoch`](crate::ring::Epoch). There are
+//! no joint quorums. Instead, a joining replica accepts writes but does not count toward quorums
+//! until it holds every value that the previous replicas decided.
 //!
 //! A record applies to one replication factor, because the same node can be an existing replica for
 //! one replication factor and a joining replica for another.
@@ -20,8 +20,9 @@
 //!    that a promise may supersede gains no vote through the merge ([`Vote::agrees`]). Until the
 //!    replica counts, it stores every write that does not break a promise.
 //! 4. At most one replica leaves in each change.
-//! 5. The next change waits until the joining replicas count and all earlier decisions are stored on
-//!    a majority again. Only a joining replica that does not count yet may be replaced at any time.
+//! 5. The next change waits until the joining replicas count and all earlier decisions are stored
+//!    on a majority again. Only a joining replica that does not count yet may be replaced at any
+//!    time.
 //! 6. A wiped disk has no assignment. Its node gets one in an epoch that is decided for that disk.
 //! 7. A former replica is dropped only after all current replicas count and a majority of them has
 //!    merged it.
@@ -31,11 +32,12 @@
 //! # Model coverage
 //! The model in `tests/consensus_model/` explores consecutive changes on one key with one
 //! replication factor, and plants a fault for each invariant. The model and the nodes both run
-//! [`ReplicaAssignments`], [`Vote`], the Paxos acceptor and proposer, and the functions in `rules.rs`.
+//! [`ReplicaAssignments`], [`Vote`], the Paxos acceptor and proposer, and the functions in
+//! `rules.rs`.
 //!
 //! The model does not cover how a node obtains the inputs of these rules. It keeps a replica's
-//! state in a [`ReplicaState`], whereas a node uses its layout and its stored state. The model also has
-//! its own simplified anti-entropy, and it does not run [`advance`], which has property tests.
+//! state in a [`ReplicaState`], whereas a node uses its layout and its stored state. The model also
+//! has its own simplified anti-entropy, and it does not run [`advance`], which has property tests.
 //! Only the simulation and the end-to-end tests exercise the complete node.
 //!
 //! # Differences between a node and the model
@@ -46,14 +48,14 @@
 //! - *Wiped disks.* A node keeps its assignments and rebuilds them, instead of waiting for a new
 //!   epoch (invariant 6). During the rebuild it is excluded from quorums. However, it still reports
 //!   to the rebalance that its replicas count, and it treats its own data as a merge source.
-//! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it has
-//!   merged all other previous replicas, even if invariant 3 requires more.
+//! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
+//!   has merged all other previous replicas, even if invariant 3 requires more.
 //! - *Handoff.* A node does not check that all replicas count at the moment when it drops a row
 //!   (invariant 7). It normally waits for the reassignment to finish before it starts the handoff,
 //!   but the final sweep of a node that leaves the cluster does not wait.
 //! - *Purging.* The coordinator of a repair round checks invariant 8 against the layout with which
-//!   the round started. The other replicas reject the purge if the epoch has changed since then, but
-//!   the coordinator still purges its local replica.
+//!   the round started. The other replicas reject the purge if the epoch has changed since then,
+//!   but the coordinator still purges its local replica.
 
 mod assignments;
 mod replica_state;

@@ -1,8 +1,8 @@
 //! Safety rules that the model checker and the nodes share.
 //!
-//! Each rule is a pure function. The model checker calls it through [`Holding`](super::Holding).
-//! A node calls it with inputs from its layout and its stored state. The
-//! [parent module](super) lists the differences between the two callers.
+//! Each rule is a pure function. The model checker calls it through
+//! [`ReplicaState`](super::ReplicaState). A node calls it with inputs from its layout and its
+//! stored state. The [parent module](super) lists the differences between the two callers.
 
 use std::collections::BTreeSet;
 

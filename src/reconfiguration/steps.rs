@@ -2,8 +2,8 @@
 //! time.
 //!
 //! Each step changes at most one replica per partition. The step must satisfy the rules of
-//! [`ReplicaAssignments`] for every replication factor in use, because an existing replica at replication factor
-//! 5 may be a joining replica at replication factor 3.
+//! [`ReplicaAssignments`] for every replication factor in use, because an existing replica at
+//! replication factor 5 may be a joining replica at replication factor 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +18,8 @@ use crate::types::{DiskId, NodeId};
 
 use super::assignments::{ProposedReplica, ReplicaAssignment, ReplicaAssignments, ReplicaProgress};
 
-/// One step reassigns at most one in this many partitions, because in-flight requests to a
-/// reassigned partition must restart.
+/// The divisor that limits the share of partitions that one step reassigns. The share is small
+/// because in-flight requests to a reassigned partition must restart.
 const REASSIGNMENT_DIVISOR: usize = 16;
 
 /// The desired number of metadata voters, if the cluster has enough members.
@@ -115,8 +115,8 @@ pub fn advance_with_min_length(
     builder.has_changed.then_some(builder.next)
 }
 
-/// Returns the preference list that is one step closer to `target`, or `None` if the lists are equal.
-/// A step changes either one replica or only the fallback nodes.
+/// Returns the preference list that is one step closer to `target`, or `None` if the lists are
+/// equal. A step changes either one replica or only the fallback nodes.
 fn step_toward(
     list: &[NodeId],
     target: &[NodeId],
@@ -162,7 +162,6 @@ fn remove_replica(
     replicas.iter().filter_map(place).chain(fallbacks.iter().filter(is_wanted).copied()).collect()
 }
 
-/// A builder for the next layout.
 struct NextLayoutBuilder<'a> {
     layout: &'a Layout,
     input: &'a StepInput<'a>,

@@ -33,7 +33,7 @@
 //!   the receiver can detect this.
 //! - *A replica runs an older release that does not know every field of a record.* The replica
 //!   stores the bytes as received. If two copies differ only in such a field, they converge on the
-//!   more complete copy (see `merging`).
+//!   more complete copy (see `replica/merge.rs`).
 //!
 //! A replica that missed a write catches up through hinted handoff, read repair and anti-entropy.
 //! At consistency level `strong`, Paxos rounds decide the current value.

@@ -9,9 +9,9 @@
 //!   stored.
 //! - *A member is partitioned and has not noticed yet, or only the member that made the change
 //!   could not reach it.* The member trusts its last synchronization for a limited time
-//!   ([`max_registry_staleness`]). A change that has not reached every member waits that long before it is
-//!   acknowledged. Any write that the member stored in the meantime is therefore concurrent with
-//!   the change and not after it.
+//!   ([`max_registry_staleness`]). A change that has not reached every member waits that long
+//!   before it is acknowledged. Any write that the member stored in the meantime is therefore
+//!   concurrent with the change and not after it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +28,8 @@ use crate::types::NodeId;
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the longest time for which a member that missed a bucket change may still consider its
-/// registry current. `replicas` is the bucket's replication factor. A change may miss as many members
-/// as a majority of the replicas can tolerate.
+/// registry current. `replicas` is the bucket's replication factor. A change may fail to reach up
+/// to [`tolerated_failures`] members.
 #[must_use]
 pub fn max_registry_staleness(replicas: usize) -> Duration {
     let turns = u32::try_from(tolerated_failures(replicas)).unwrap_or(u32::MAX).saturating_add(1);
@@ -49,8 +49,8 @@ impl RegistrySync {
     }
 
     /// Returns whether this node is certain to know every change to a bucket with replication
-    /// factor `replicas`. A change may miss a minority of that many members, and this node may be in
-    /// that minority.
+    /// factor `replicas`. A change may fail to reach up to [`tolerated_failures`] members,
+    /// including this node, so this node must have synchronized with that many peers recently.
     pub(super) fn is_current(&self, replicas: usize, now: Monotonic) -> bool {
         let (missed, age_max) = (tolerated_failures(replicas), max_registry_staleness(replicas));
         let last_synced = self.last_synced.lock();
@@ -59,8 +59,8 @@ impl RegistrySync {
 }
 
 impl Coordinator {
-    /// Records that this node's registry includes everything that `peer` held at `started`, the start
-    /// of a synchronization.
+    /// Records that this node's registry includes everything that `peer` held at `started`, the
+    /// start of a synchronization.
     pub fn note_compared(&self, peer: NodeId, started: Monotonic) {
         self.paxos_state.registry_sync.record(peer, started);
     }

@@ -50,7 +50,7 @@ pub(super) fn classify_failure(error: PeerError) -> VoteResult {
     }
 }
 
-/// Converts a wire response into the proposer's [`Answer`].
+/// Converts a wire response into the [`AcceptorResponse`] that the proposer consumes.
 pub(super) fn decode_answer(
     schema: &dyn Schema,
     answer: PaxosResponse,

@@ -30,7 +30,7 @@ pub(in crate::replication) struct PaxosState {
     /// Tracks whether this node may have missed a bucket change.
     pub(super) registry_sync: RegistrySync,
     /// The nodes that abstained in their last response because they are being rebuilt. Safety does
-    /// not depend on this set (see [`PaxosState::all_vote`]).
+    /// not depend on this set (see [`PaxosState::can_all_vote`]).
     abstainers: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -60,9 +60,9 @@ impl PaxosState {
         self.abstainers.lock().remove(&node);
     }
 
-    /// Returns whether all of `replicas` voted in their last response. If a replica cannot vote, two
-    /// racing blind writes may each reach one of the other replicas first, and no third vote can
-    /// determine which write took effect.
+    /// Returns whether all of `replicas` voted in their last response. If a replica cannot vote,
+    /// two racing blind writes may each reach one of the other replicas first, and no third vote
+    /// can determine which write took effect.
     pub(super) fn can_all_vote(&self, replicas: &[NodeId]) -> bool {
         let abstainers = self.abstainers.lock();
         abstainers.is_empty() || !replicas.iter().any(|replica| abstainers.contains(replica))

@@ -154,8 +154,8 @@ impl<C: Payload> Fanout<C> {
         self.tally.demand_owners();
     }
 
-    /// Assigns the next fallback node to the replica `replica`, unless it already has one. Returns
-    /// false if it has none and none is left.
+    /// Assigns the next fallback node to `replica`, unless it already has one. Returns false if the
+    /// replica needs a fallback node and none is left.
     fn assign_fallback(&mut self, replica: NodeId) -> bool {
         if self.tally.has_stand_in(replica) {
             return true;

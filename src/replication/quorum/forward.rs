@@ -93,7 +93,7 @@ impl QuorumCoordinator {
     async fn probe_nodes(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
         let clock = &*self.site.clock;
         let probes = (0_u32..).zip(nodes).map(|(index, node)| {
-            let probes = async move {
+            let probe = async move {
                 if index > 0 {
                     clock.sleep(PROBE_STAGGER * index).await;
                 }
@@ -101,7 +101,7 @@ impl QuorumCoordinator {
                     .await
                     .map(|_| node)
             };
-            probes.boxed()
+            probe.boxed()
         });
         let responder =
             timeout_at(clock, deadline_in(clock, PROBE_TIMEOUT), select_ok(probes)).await;
@@ -157,13 +157,13 @@ impl QuorumCoordinator {
             CoordinateReply::Written { record, served } => {
                 Ok(WriteAttempt::Done(WriteReceipt { record, served }))
             }
-            CoordinateReply::Unavailable { answered: responder, needed, outcome, reason } => {
-                Err(ReplicationError::Unavailable { answered: responder, needed, outcome, reason })
+            CoordinateReply::Unavailable { answered, needed, outcome, reason } => {
+                Err(ReplicationError::Unavailable { answered, needed, outcome, reason })
             }
             CoordinateReply::StaleBucket => Err(ReplicationError::StaleBucket),
             CoordinateReply::Rejected { reason } => Err(ReplicationError::Rejected(reason)),
-            // That node may be the only one with such a high fence, raised to regain its vote. A
-            // write that is really too late is rejected by every candidate.
+            // The target may be the only node with such a high fence, which it raised to regain its
+            // vote. A write that is really too late is rejected by every candidate.
             CoordinateReply::TooLate { reason } => {
                 Ok(WriteAttempt::TryNext(ReplicationError::TooLate(reason)))
             }

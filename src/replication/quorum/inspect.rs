@@ -28,8 +28,8 @@ impl QuorumCoordinator {
             .owners
             .iter()
             .map(|&replica| self.read_replica(replica, &plan, row, ReadDetail::Record));
-        let response = futures_util::future::join_all(requests).await;
-        Ok(response
+        let responses = futures_util::future::join_all(requests).await;
+        Ok(responses
             .into_iter()
             .map(|(replica, response)| match response {
                 ReadResponse::Full(held) => (replica, Ok(held.record)),

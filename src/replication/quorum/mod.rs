@@ -66,7 +66,7 @@ pub(super) use scan::RowReader;
 pub use scan::{ScanEntry, ScanPage, ScanQuery};
 pub use write::{NewWrite, WriteReceipt};
 
-/// The upper bound for [`QuorumCoordinator::silent_from`].
+/// The longest delay that [`QuorumCoordinator::unresponsive_at`] adds.
 const UNRESPONSIVE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// The timeouts of a coordinator.
@@ -228,8 +228,9 @@ impl QuorumCoordinator {
     }
 
     /// Returns the name of the first member that runs a release older than
-    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES). While such a member exists, callers must
-    /// not store anything that it could not read or would drop when it rewrites a row.
+    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES).
+    /// While such a member exists, callers must not store anything that it could not read or would
+    /// drop when it rewrites a row.
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
@@ -267,9 +268,9 @@ impl QuorumCoordinator {
         self.layout.current().ok_or(ReplicationError::NoLayout)
     }
 
-    /// Returns the time at which a replica that was queried at `sent_at` and has not responded counts
-    /// as down, even if it seems alive. The delay matches the failure detection time of gossip.
-    /// Before then, an empty response from a fallback node does not count toward a quorum.
+    /// Returns the time at which a replica that was queried at `sent_at` and has not responded
+    /// counts as down, even if it seems alive. The delay matches the failure detection time of
+    /// gossip. Before then, an empty response from a fallback node does not count toward a quorum.
     pub(in crate::replication) fn unresponsive_at(&self, sent_at: Monotonic) -> Monotonic {
         sent_at + UNRESPONSIVE_TIMEOUT_MAX.min(self.patience.answer / 2)
     }

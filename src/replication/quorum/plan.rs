@@ -176,8 +176,9 @@ pub trait PeerView: Send + Sync {
         name_of(&self.names(), node)
     }
 
-    /// Returns whether `node` advertised [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES) when it
-    /// was last seen.
+    /// Returns whether `node` advertised
+    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES)
+    /// when it was last seen.
     fn knows_kept(&self, node: NodeId) -> bool;
 
     /// Returns the [feature revision](crate::membership::facts::REVISION) that `node` last

@@ -197,7 +197,6 @@ impl QuorumCoordinator {
 }
 
 impl PageScan<'_> {
-    /// Scans the page.
     pub(super) async fn page(&self) -> Result<ScanPage, ReplicationError> {
         let query = self.query;
         let layout = self.coordinator.layout()?;

@@ -60,8 +60,8 @@ impl SliceProgress {
         self.advance(rows.next, prefix_end);
     }
 
-    /// Continues the scan at `bound`, or at `prefix_end` if that is later. `prefix_end` is the end of a common
-    /// prefix that was already returned.
+    /// Continues the scan at `bound`, or at `prefix_end` if that is later. `prefix_end` is the end
+    /// of a common prefix that was already returned.
     pub(super) fn advance(&mut self, bound: Option<Bytes>, prefix_end: Option<Vec<u8>>) {
         self.from = skip_prefix(bound, prefix_end);
     }
@@ -72,7 +72,8 @@ impl SliceProgress {
     }
 }
 
-/// Returns the later of `bound` and `prefix_end`, the end of a common prefix that was already returned.
+/// Returns the later of `bound` and `prefix_end`, the end of a common prefix that was already
+/// returned.
 fn skip_prefix(bound: Option<Bytes>, prefix_end: Option<Vec<u8>>) -> Option<Bytes> {
     match (bound, prefix_end) {
         (Some(bound), Some(prefix_end)) => Some(bound.max(prefix_end.into())),

@@ -261,7 +261,7 @@ impl QuorumCoordinator {
         voter_state.trusted(&*self.site.clock).await
     }
 
-    /// Runs [`QuorumCoordinator::trusted_in`] for every slice of a scan.
+    /// Runs [`QuorumCoordinator::wait_until_trusted`] for every slice of a scan.
     async fn wait_until_scan_trusted(&self, scan: &ScanRequest) -> Result<(), ReplicationError> {
         for slice in &scan.slices {
             self.wait_until_trusted(scan.table, &slice.routing).await?;
@@ -344,17 +344,9 @@ impl QuorumCoordinator {
         request: Message,
     ) -> Result<Message, HandlerError> {
         let Message { body, attachment } = request;
-        let CoordinateRequest {
-            layout,
-            row,
-            record,
-            n,
-            level,
-            begun,
-            sent,
-            timeout_millis: patience_millis,
-        } = decode_request(&body)?;
-        if self.site.millis_since(peer, sent) > patience_millis {
+        let CoordinateRequest { layout, row, record, n, level, begun, sent, timeout_millis } =
+            decode_request(&body)?;
+        if self.site.millis_since(peer, sent) > timeout_millis {
             let reason = "the forwarded write arrived after its sender had timed out".to_owned();
             return encode_reply(&CoordinateReply::Refused { reason }, Bytes::new());
         }

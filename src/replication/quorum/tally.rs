@@ -70,7 +70,7 @@ impl Slot {
 }
 
 impl WriteTally {
-    /// Creates a tally for the replicas `replicas`.
+    /// Creates a tally in which `needed` of the `replicas` must confirm.
     ///
     /// # Panics
     /// Panics if `needed` is zero or exceeds the number of replicas. A plan never produces such a
@@ -83,7 +83,7 @@ impl WriteTally {
         Self { slots, needed }
     }
 
-    /// Registers `node` as a fallback for the replica `replica`. Either of them can fill the slot.
+    /// Registers `node` as a fallback for `replica`. Either of them can fill the slot.
     pub fn stand_in(&mut self, replica: NodeId, node: NodeId) {
         if let Some(slot) = self.slots.get_mut(&replica) {
             slot.fallbacks.entry(node).or_insert(None);
@@ -161,7 +161,7 @@ impl WriteTally {
         lost.map(|(replica, _)| *replica).collect()
     }
 
-    /// Returns whether the replica `replica` has a fallback node that has not failed.
+    /// Returns whether `replica` has a fallback node that has not failed.
     #[must_use]
     pub fn has_stand_in(&self, replica: NodeId) -> bool {
         self.slots.get(&replica).is_some_and(|slot| {

@@ -299,7 +299,7 @@ impl QuorumCoordinator {
         Ok(ReplicatedWrite { record, served, newer })
     }
 
-    /// Returns whether this node stores a write that it versions as a replica or as a fallback
+    /// Returns the role in which this node stores a write that it coordinates: replica or fallback
     /// node.
     fn local_purpose(&self, plan: &ReplicaPlan, begun: HybridTime) -> WritePurpose {
         if plan.is_owner(self.site.node) {

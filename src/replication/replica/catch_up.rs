@@ -2,9 +2,9 @@
 //! assignments that began after the first layout.
 //!
 //! A newly assigned replica stores writes, but does not count toward quorums until it has merged
-//! the previous replicas (see [`seats`](crate::reconfiguration)). The catch-up is recorded with the epoch in
-//! which the assignment began. A node that loses a partition and later regains it must therefore
-//! catch up again.
+//! the previous replicas (see [`reconfiguration`](crate::reconfiguration)). The catch-up is
+//! recorded with the epoch in which the assignment began. A node that loses a partition and later
+//! regains it must therefore catch up again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub struct CatchUpState {
     node: NodeId,
     layout: Arc<LayoutHolder>,
     caught_up: RwLock<BTreeMap<Partition, Epoch>>,
-    /// The layout version at which this node rejoined after a wipe, or 0. `Rebuilt` tracks the
-    /// assignments up to that version.
+    /// The layout version at which this node rejoined after a wipe, or 0. `RebuildTracker` covers
+    /// the assignments up to that version.
     rejoin_version: AtomicU64,
     /// The latest layout version for which all writes accepted under earlier versions are
     /// committed.
@@ -121,8 +121,8 @@ impl CatchUpState {
             METADATA_PARTITION => since(&layout.course().deciders.as_ref()?.shift, self.node),
             _ => since(layout.shift(partition)?, self.node),
         };
-        // The first layout has no earlier data to merge. `Rebuilt` tracks the assignments that
-        // predate a wiped data directory.
+        // The first layout has no earlier data to merge. `RebuildTracker` covers the assignments
+        // that predate a wiped data directory.
         let is_caught_up = since == Epoch::FIRST
             || since.version().0 <= self.rejoin_version.load(Ordering::Acquire)
             || replica_counts(since, self.caught_up.read().get(&partition).copied());

@@ -301,11 +301,12 @@ impl Replica {
     }
 
     /// Assigns a record a version that supersedes both the local record and `above`, and merges it.
-    /// The versioned record is passed to `on_versioned` before the commit, and it is durable when this
-    /// returns.
+    /// The versioned record is passed to `on_versioned` before the commit, and it is durable when
+    /// this returns.
     ///
     /// # Errors
-    /// Returns the errors of [`Replica::write`]. If `on_versioned` was not called, nothing was changed.
+    /// Returns the errors of [`Replica::write`]. If `on_versioned` was not called, nothing was
+    /// changed.
     pub async fn mint(
         &self,
         write: RowWrite<'_>,
@@ -465,8 +466,8 @@ impl Replica {
         self.erase_with(row, partition, digest, |_| Ok(Batch::new())).await
     }
 
-    /// Removes a row like [`Replica::erase`]. If the digest matches, `extra_writes` is called under the row
-    /// lock, and its batch is committed atomically with the removal.
+    /// Removes a row like [`Replica::erase`]. If the digest matches, `extra_writes` is called under
+    /// the row lock, and its batch is committed atomically with the removal.
     pub(crate) async fn erase_with(
         &self,
         row: &RowKey,

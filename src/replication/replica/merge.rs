@@ -32,7 +32,7 @@ pub(in crate::replication) struct EncodedRecord<'a, R> {
     pub(in crate::replication) bytes: &'a [u8],
 }
 
-/// The sort key returned by [`EncodedRecord::fullness`].
+/// The sort key returned by [`EncodedRecord::completeness`].
 type Completeness<'a> = Option<(usize, [&'a [u8]; 2], usize, &'a [u8])>;
 
 impl<'a, R: Record> EncodedRecord<'a, R> {

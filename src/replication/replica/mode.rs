@@ -80,9 +80,7 @@ impl Replica {
             return ReplicationMode::Stamps(u32::MAX);
         }
         let mut modes = self.guards.iter().map(|guard| guard.regime(table, routing));
-        modes
-            .find(|replication_mode| *replication_mode != ReplicationMode::Unknown)
-            .unwrap_or(ReplicationMode::Unknown)
+        modes.find(|mode| *mode != ReplicationMode::Unknown).unwrap_or(ReplicationMode::Unknown)
     }
 
     /// Returns whether the bucket of these rows is permanently deleted, so that the rows will never
@@ -94,8 +92,8 @@ impl Replica {
             && guards.any(|guard| guard.regime(table, routing) == ReplicationMode::Nobody)
     }
 
-    /// Returns the current bucket epoch if it is later than `requested`, the epoch of a client's Paxos
-    /// round.
+    /// Returns the current bucket epoch if it is later than `requested`, the epoch of a client's
+    /// Paxos round.
     pub(in crate::replication) fn newer_bucket_epoch(
         &self,
         row: &RowKey,
@@ -111,7 +109,8 @@ impl Replica {
         }
     }
 
-    /// Loads the acceptor state that [`Replica::check_era`] reads under the row lock into memory.
+    /// Prefetches the acceptor state, so that [`Replica::check_bucket_epoch`] does not read from
+    /// disk under the row lock.
     pub(in crate::replication) async fn prefetch_votes(
         &self,
         write: &RowWrite<'_>,

@@ -43,7 +43,7 @@ pub struct NodeContext {
     /// The actors for the rows of all other tables.
     actors: ActorEpochs,
     layout_version: AtomicU64,
-    /// The number of failed commits at the time when a failure last retired all actors.
+    /// The count of failed commits when the actors were last retired because of a failure.
     failures: AtomicU64,
     /// The HLC time most recently received from a peer.
     peer_time: AtomicU64,
@@ -203,9 +203,8 @@ impl NodeContext {
         )))
     }
 
-    /// Returns the milliseconds elapsed on this node's clock since the peer's timestamp `peer_timestamp`. The
-    /// result is corrected for a peer whose clock is so far behind that its HLC does not follow
-    /// this node's.
+    /// Returns the milliseconds elapsed on this node's clock since `peer_timestamp`. The result is
+    /// corrected for a peer whose clock is so far behind that its HLC does not follow this node's.
     pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
         let ahead = self.clocks.ahead(peer, self.clock.monotonic()).unwrap_or(0);
         let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
@@ -221,9 +220,9 @@ impl NodeContext {
         self.actors.forget_all();
     }
 
-    /// Calls [`NodeContext::forget_actors`] if more commits have failed since the last call. Call this
-    /// after reading a row that is about to be overwritten, because the row may be older than a
-    /// version assigned in a failed commit.
+    /// Calls [`NodeContext::retire_actors`] if more commits have failed since the last call. Call
+    /// this after reading a row that is about to be overwritten, because the row may be older than
+    /// a version assigned in a failed commit.
     pub(crate) fn observe_commit_failures(&self, failures: u64) {
         if self.failures.load(Ordering::Acquire) < failures {
             // Retire the actors first, because another task may assign a version as soon as it sees
@@ -261,8 +260,9 @@ impl NodeContext {
     }
 
     /// Returns the start time for an operation whose data other nodes may reference. This is
-    /// [`NodeContext::date`], but no earlier than the peers' timestamps. If the peers' clocks were also
-    /// ahead, or there are no peers, the fences raised in the meantime are ahead as well.
+    /// [`NodeContext::date`], but no earlier than the peers' timestamps, because fences that were
+    /// raised while the clocks were ahead are also ahead. A node that has received no peer
+    /// timestamp uses its HLC for the same reason.
     pub(crate) fn start_time(&self) -> HybridTime {
         match HybridTime(self.peer_time.load(Ordering::Relaxed)) {
             HybridTime(0) => self.now(),

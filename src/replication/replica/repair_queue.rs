@@ -66,8 +66,8 @@ impl<T: Clone> RepairQueue<T> {
         self.rows.lock().len()
     }
 
-    /// Schedules the worker's next run: after `retry_delay` if rows remain, and otherwise when a row
-    /// is queued.
+    /// Schedules the worker's next run: after `retry_delay` if rows remain, and otherwise when a
+    /// row is queued.
     pub(crate) fn next(&self, retry_delay: Duration) -> NextStep {
         if self.count() > 0 { NextStep::after(retry_delay) } else { self.when_enqueued() }
     }

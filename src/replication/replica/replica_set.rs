@@ -3,7 +3,7 @@
 //! replica set rejects the request.
 //!
 //! The replicas of a partition change one at a time, following the rules of
-//! [`ReplicaAssignments`](crate::seats::ReplicaAssignments).
+//! [`ReplicaAssignments`](crate::reconfiguration::ReplicaAssignments).
 
 use crate::ring::{Epoch, Layout, Partition, PreferenceList};
 use crate::types::NodeId;
@@ -40,7 +40,8 @@ impl ReplicaSet {
         Self { epoch, nodes, placement: Placement::FirstN, transitional: Vec::new() }
     }
 
-    /// Returns the replica set like [`ReplicaSet::of`], but includes incoming and outgoing replicas.
+    /// Returns the replica set like [`ReplicaSet::of`], but includes incoming and outgoing
+    /// replicas.
     #[must_use]
     pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
         let before = layout.shift(partition).map(|shift| &shift.before[..]).unwrap_or_default();

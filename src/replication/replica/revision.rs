@@ -1,9 +1,10 @@
-//! In-place maintenance of stored records: a paged walk over this node's rows, and the replacement of a record by a
-//! later revision of the same write (see [`Record::revision`](super::table::Record::revision)).
+//! In-place maintenance of stored records: a paged walk over this node's rows, and the replacement
+//! of a record by a later revision of the same write (see
+//! [`Record::revision`](super::table::Record::revision)).
 //!
 //! # Invariant
-//! A revision keeps the record's version and replaces only the exact record that it was derived from. It therefore
-//! cannot undo a concurrent write, restore a deleted row, or change a vote.
+//! A revision keeps the record's version and replaces only the exact record that it was derived
+//! from. It therefore cannot undo a concurrent write, restore a deleted row, or change a vote.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,8 @@
 //! on it, and its fence and purge watermark. Code that reads or changes the local replica checks
 //! the status here.
 //!
-//! Each part is stored and updated by its own type: [`RebuildTracker`], [`VoterState`] and [`Watermarks`].
+//! Each part is stored and updated by its own type: [`RebuildTracker`], [`VoterState`] and
+//! [`Watermarks`].
 
 use std::sync::Arc;
 

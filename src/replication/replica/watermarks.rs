@@ -5,8 +5,8 @@
 //! 1. A fence or watermark only rises, and it is durable before anything relies on it. A watermark
 //!    belongs to one copy of the partition. A node that is assigned the partition again has no
 //!    watermark until it receives one from a replica.
-//! 2. When [`Watermarks::raise_fence`] returns, every write admitted below the fence is durable, so any
-//!    exchange that starts later sees it.
+//! 2. When [`Watermarks::raise_fence`] returns, every write admitted below the fence is durable, so
+//!    any exchange that starts later sees it.
 //! 3. A replica with purge watermark F holds no value timestamped at or below F that a purged
 //!    tombstone had deleted. A replica raises its watermark only after all replicas were verified
 //!    to be in sync up to F, or after a complete exchange with a replica that already has that
@@ -180,7 +180,8 @@ impl Watermarks {
         self.raise(partition, Watermark { fence, purged: HybridTime::default() }).await
     }
 
-    /// Raises the purge watermark, so that a record at or below `watermark` can no longer create a row.
+    /// Raises the purge watermark, so that a record at or below `watermark` can no longer create a
+    /// row.
     ///
     /// # Errors
     /// Returns an error if storage fails.

@@ -1,5 +1,6 @@
 //! Catch-up of a joining replica. The replica merges the rows and promises of enough previous
-//! replicas to intersect every majority of the previous epoch (see [`seats`](crate::reconfiguration)).
+//! replicas to intersect every majority of the previous epoch (see
+//! [`reconfiguration`](crate::reconfiguration)).
 
 use std::collections::BTreeSet;
 
@@ -16,9 +17,9 @@ use super::message::{RepairOperation, RepairReply};
 use super::service::{Repair, unexpected};
 
 impl Repair {
-    /// Merges previous replicas of a partition until they suffice for every replication factor in
-    /// `replication_factors`, and returns whether they do. On false, the caller should retry: a replica may be
-    /// down, or a row may need a Paxos round first.
+    /// Merges previous replicas of a partition until they suffice for every factor in
+    /// `replication_factors`, and returns whether they do. If it returns false, the caller should
+    /// retry: a replica may be down, or a row may need a Paxos round first.
     ///
     /// # Errors
     /// Returns an error if local storage fails.

@@ -27,8 +27,9 @@ use super::service::{
 };
 use super::{local, metrics};
 
-/// The maximum number of rows in one message. The next constant limits their size in bytes.
+/// The maximum number of rows in one message.
 pub(super) const BATCH_ROWS: usize = 256;
+/// The size in bytes at which a message is full.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// The minimum pause between two batches.
@@ -41,8 +42,9 @@ struct ExchangeSession<'a> {
     peer: NodeId,
     /// The exchange ID, which is unique on this node.
     exchange: HybridTime,
-    /// The local purge watermark at the start of the exchange. The next field is the peer's.
+    /// The local purge watermark at the start of the exchange.
     local_watermark: HybridTime,
+    /// The peer's purge watermark at the start of the exchange.
     remote_watermark: HybridTime,
     report: ExchangeReport,
 }
@@ -149,7 +151,7 @@ impl Repair {
         if !in_sync {
             for tree in differing_trees.into_iter().filter(|tree| tree.n >= min_factor) {
                 let local = trees.sums.get(&tree).cloned().unwrap_or_default();
-                session.tree(tree, &local).await?;
+                session.sync_tree(tree, &local).await?;
             }
             session.finish().await?;
         }
@@ -178,7 +180,7 @@ impl ExchangeSession<'_> {
     }
 
     /// Synchronizes the rows of one tree.
-    async fn tree(&mut self, tree: TreeId, local: &LeafSums) -> Result<(), ReplicationError> {
+    async fn sync_tree(&mut self, tree: TreeId, local: &LeafSums) -> Result<(), ReplicationError> {
         let remote = self.leaves(tree).await?;
         let leaves = local.differing(&remote);
         let mut explained = leaves.is_empty();
@@ -446,8 +448,8 @@ impl ExchangeSession<'_> {
 }
 
 /// Returns the trees whose local root differs from the peer's, including trees that exist on only
-/// one side. Trees with a replication factor below `min_factor` are skipped, because the two nodes do
-/// not share them.
+/// one side. Trees with a replication factor below `min_factor` are skipped, because the two nodes
+/// do not share them.
 pub(super) fn differing_trees(
     local: &std::collections::BTreeMap<TreeId, Root>,
     peer_roots: &[TreeRoot],
@@ -456,13 +458,11 @@ pub(super) fn differing_trees(
     let remote = |tree: &TreeId| {
         peer_roots
             .iter()
-            .find(|peer_roots| peer_roots.tree == *tree)
-            .map_or(Root::EMPTY, |peer_roots| peer_roots.root)
+            .find(|peer_root| peer_root.tree == *tree)
+            .map_or(Root::EMPTY, |peer_root| peer_root.root)
     };
-    let unknown = peer_roots
-        .iter()
-        .map(|peer_roots| peer_roots.tree)
-        .filter(|tree| !local.contains_key(tree));
+    let unknown =
+        peer_roots.iter().map(|peer_root| peer_root.tree).filter(|tree| !local.contains_key(tree));
     let mut trees: Vec<TreeId> = local.keys().copied().chain(unknown).collect();
     trees.retain(|tree| {
         let root = local.get(tree).copied().unwrap_or(Root::EMPTY);

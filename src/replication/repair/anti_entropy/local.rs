@@ -20,8 +20,9 @@ use crate::store::{
 use super::diff::{RowDigest, RowPage};
 use super::message::TreeId;
 
-/// The maximum size of a page in bytes. The next constant limits the rows visited for one page.
+/// The maximum size of a page in bytes.
 const PAGE_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of rows visited for one page.
 const PAGE_ROWS_VISITED_MAX: usize = 50_000;
 
 /// The highest replication factor that the flags of a stored row can encode.

@@ -188,8 +188,8 @@ pub(crate) enum RepairReply {
         #[serde(default)]
         unflagged: bool,
     },
-    /// The records for the first `looked` keys, with their inline bytes in the attachment. Rows
-    /// that no longer exist are omitted. Corrupt rows are omitted too, and `damaged` counts them.
+    /// The records for the first `examined` keys, with their inline bytes in the attachment. Rows
+    /// that no longer exist are omitted. Corrupt rows are omitted too, and `corrupt` counts them.
     Records {
         rows: Vec<HandoffRow>,
         #[serde(rename = "looked")]

@@ -51,7 +51,7 @@ impl RepairSchedule {
 
     /// Returns the next partition to repair. Partitions with the fewest verified replicas come
     /// first, then those with the oldest verification. The partition counts as in progress until
-    /// [`RepairSchedule::ended`] is called.
+    /// [`RepairSchedule::record_outcome`] is called.
     pub(super) fn next(
         &mut self,
         now: Monotonic,

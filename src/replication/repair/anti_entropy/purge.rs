@@ -35,9 +35,9 @@ impl PartitionScope {
 }
 
 impl Repair {
-    /// Raises the purge watermark durably to `watermark`, and then erases the local tombstones at or
-    /// below it. This is safe only if every pair of replicas has completed an exchange since all of
-    /// them raised their fences to `watermark`.
+    /// Raises the purge watermark durably to `watermark`, and then erases the local tombstones at
+    /// or below it. This is safe only if every pair of replicas has completed an exchange since all
+    /// of them raised their fences to `watermark`.
     pub(super) async fn purge(
         &self,
         partition: Partition,

@@ -49,7 +49,7 @@ impl Repair {
         Ok(count)
     }
 
-    /// Runs [`Repair::recount`] on leaves that should be correct, and logs any correction.
+    /// Runs [`Repair::recompute_leaves`] on leaves that should be correct, and logs any correction.
     pub(super) async fn check_leaves(
         &self,
         partition: Partition,
@@ -69,8 +69,8 @@ impl Repair {
         Ok(())
     }
 
-    /// Runs [`Repair::check`], but only logs storage errors. The next exchange that finds a wrong
-    /// leaf recomputes it.
+    /// Runs [`Repair::check_leaves`], but only logs storage errors. The next exchange that finds a
+    /// wrong leaf recomputes it.
     async fn try_check_leaves(
         &self,
         partition: Partition,

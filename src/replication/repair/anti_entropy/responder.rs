@@ -184,8 +184,8 @@ impl Repair {
         operation: RepairOperation,
     ) -> ResponseResult {
         match operation {
-            RepairOperation::RecordVerification { verification: proof } => {
-                self.verifications.record(scope.partition, proof).await?;
+            RepairOperation::RecordVerification { verification } => {
+                self.verifications.record(scope.partition, verification).await?;
                 without_attachment(RepairReply::Done)
             }
             RepairOperation::Fence { fence } => {

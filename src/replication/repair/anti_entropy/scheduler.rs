@@ -35,7 +35,7 @@ const LEAF_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The maximum pause between two routine repair rounds.
 const ROUND_SPACING_MAX: Duration = Duration::from_secs(2);
 
-/// The time for which a diverged partition must receive no further marks before it is repaired.
+/// The time that must pass after a partition was last marked as diverged before it is repaired.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
 
 /// The time for which a partial verification is accepted while all replicas are up.
@@ -94,8 +94,8 @@ impl Repair {
 
     fn redundancy(&self, partition: Partition, now_millis: u64) -> Redundancy {
         let age = |at: HybridTime| Duration::from_millis(now_millis.saturating_sub(at.millis()));
-        // Another replica may have run a round without a node that this node never saw go down. No
-        // restart announcement reports that case.
+        // Another replica may have run a round while a node was down, although this node never saw
+        // that node go down. No restart announcement reports that case.
         let is_outdated = |verification: &Verification| {
             !verification.is_full()
                 && age(verification.at) >= PARTIAL_VERIFICATION_MAX_AGE
@@ -255,9 +255,8 @@ impl Repair {
         let fresh = u64::try_from(self.settings.fresh().as_millis()).unwrap_or(u64::MAX);
         let (mut verified, mut oldest) = (0, Some(0));
         for partition in ReplicaSet::partitions_of(&layout, self.me(), replication_factor) {
-            let full = self
-                .verifications
-                .inspect(partition, |verified| verified.and_then(|verified| verified.full));
+            let full =
+                self.verifications.inspect(partition, |state| state.and_then(|state| state.full));
             let age = full.map(|at| now.saturating_sub(at.millis()));
             verified += i64::from(age.is_some_and(|age| age <= fresh));
             oldest = oldest.and_then(|oldest: u64| Some(oldest.max(age?)));

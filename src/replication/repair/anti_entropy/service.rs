@@ -283,7 +283,7 @@ impl Repair {
         scope.replica_set().owns_all_of(other, adopter, (self.replication_factors)().least.max(1))
     }
 
-    /// Returns the pause before the next step that protects client latency.
+    /// Returns how long repair should pause before its next step to protect client latency.
     pub(super) fn backpressure(&self) -> Duration {
         Duration::from_millis(u64::from(self.coordinator.replica().pause_millis()))
     }
@@ -322,7 +322,7 @@ impl Repair {
         .await
     }
 
-    /// Sends a request like [`Repair::ask_for`], but with an explicit purge watermark.
+    /// Sends a request like [`Repair::call_with_timeout`], but with an explicit purge watermark.
     pub(super) async fn call_with_watermark(
         &self,
         scope: &PartitionScope,

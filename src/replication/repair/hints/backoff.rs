@@ -43,7 +43,7 @@ pub(super) struct DeliveryBackoff {
 
 impl DeliveryBackoff {
     /// Returns whether a delivery to `target` may start now. If so, the delivery counts as in
-    /// progress until [`DeliveryBackoff::ended`] is called.
+    /// progress until [`DeliveryBackoff::record_outcome`] is called.
     pub(super) fn try_start(&mut self, target: NodeId, now: Monotonic) -> bool {
         let attempts = self.by_target.entry(target).or_default();
         let early = attempts.not_before.is_some_and(|moment| now < moment);

@@ -11,9 +11,9 @@ use crate::types::NodeId;
 use crate::replication::replica::hint::{HintKey, HintRow};
 use crate::replication::replica::hint_ledger::HintStats;
 
-/// Counts the hints for the replica `target`, or for all replicas if it is `None`. `corrupt` holds the
-/// keys of hints whose rows are corrupt. Sizes are taken from the hints, because reading the rows
-/// could mean reading a gibibyte.
+/// Counts the hints for `target`, or for all replicas if it is `None`. `corrupt` holds the keys of
+/// hints whose rows are corrupt. Sizes are taken from the hints, because reading the rows could
+/// mean reading a gibibyte.
 pub(super) fn count(
     meta: &dyn MetaStore,
     target: Option<NodeId>,

@@ -72,9 +72,9 @@ fn page(
 }
 
 impl Replica {
-    /// Removes the promises in a partition that are at or below `watermark` and have no record. Returns
-    /// the number removed. This is safe only after the partition's purge watermark has reached
-    /// `watermark`.
+    /// Removes the promises in a partition that are at or below `watermark` and have no record.
+    /// Returns the number removed. This is safe only after the partition's purge watermark has
+    /// reached `watermark`.
     ///
     /// # Errors
     /// Returns an error if storage fails or the acceptor state is corrupt.

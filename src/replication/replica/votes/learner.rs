@@ -131,8 +131,8 @@ impl Replica {
         Ok(recorded.or_else(|| Some(local.map_or_else(Bytes::new, Bytes::copy_from_slice))))
     }
 
-    /// Records a decided value that a later accept or a promise keeps out of the row. Does nothing
-    /// if a later decision is already known.
+    /// Records a decided value that cannot be stored in the row because of a later accept or
+    /// promise. Does nothing if a later decision is already known.
     pub(super) async fn record_decision(
         &self,
         row: &RowKey,

@@ -24,7 +24,8 @@ pub(crate) enum PaxosRequest {
 pub(crate) enum PaxosResponse {
     /// The replica made the promise. `record` is its accepted value.
     Promised { ballot: Ballot, record: Option<Bytes>, testimony: Option<AttemptReport> },
-    /// The record is on the replica's stable storage. `next` is unused, as in [`PaxosRequest::Accept`].
+    /// The record is on the replica's stable storage. `next` is unused, as in
+    /// [`PaxosRequest::Accept`].
     Accepted { ballot: Ballot, next: Option<Ballot> },
     /// The replica rejected the request and changed nothing.
     Refused { refusal: AcceptorRejection, objection: Option<Objection> },
