@@ -59,8 +59,7 @@ struct FileState {
     /// Writes that the next sync makes durable, oldest first.
     unsynced: Vec<Change>,
     unreadable: Vec<Range<u64>>,
-    /// The offset at which the page cache starts. Data that existed at boot is not cached, but data
-    /// written since then is.
+    /// The offset from which the file is in the page cache. Only data written since boot is cached.
     cached_from: u64,
 }
 
@@ -534,7 +533,7 @@ fn write_padded(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
     file[position..end].copy_from_slice(bytes);
 }
 
-/// Fails and decrements `failures` if it is greater than zero.
+/// Returns an error and decrements `failures` if any injected failures remain.
 fn consume_failure(failures: &mut u64) -> Result<(), StoreError> {
     if *failures == 0 {
         return Ok(());

@@ -103,8 +103,8 @@ pub const DISKS: &[Kind] = &[Kind::DiskFull, Kind::SlowDisk, Kind::SyncError];
 /// Faults that destroy data. They affect only one machine per run.
 pub const DESTRUCTIVE: &[Kind] = &[Kind::Wipe, Kind::Rot, Kind::BadSector];
 
-/// Faults that affect one disk of a multi-disk machine. Disk loss affects the same machine as
-/// [`RUIN`].
+/// Faults that affect one disk of a multi-disk machine. Disk loss affects the same machine as the
+/// [`DESTRUCTIVE`] faults.
 pub const MULTI_DISK: &[Kind] = &[Kind::BayFails, Kind::BayLost, Kind::BayRetires];
 
 /// Faults that affect clocks.
@@ -287,8 +287,8 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &FaultMix) -> Vec
             break;
         }
         let kind = pick(fault_seed.of("kind"), &mix.kinds);
-        // Every fault ends at about the end of the span, so that no fault is still active after
-        // healing.
+        // Every fault is shortened to end at most 100 ms after the span, so that no fault is still
+        // active after healing.
         let lasts_millis =
             fault_seed.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
         let index = fault_seed.of("first").between(0, nodes.len() as u64 - 1);
@@ -304,7 +304,8 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &FaultMix) -> Vec
     plan
 }
 
-/// The target of faults that affect neither the network nor the clocks.
+/// The component that injects machine, disk and membership faults. Network and clock faults are
+/// applied directly to the world.
 pub trait FaultTarget: Send + Sync {
     /// Starts a node from the data on its machine's disks.
     fn restart(&self, node: NodeId);

@@ -39,7 +39,7 @@ struct State {
     /// The undo log of unsynced writes, oldest first. Each entry holds the previous value of a row.
     unsynced: Vec<Vec<(Family, Bytes, Option<Bytes>)>>,
     failing: Option<StoreError>,
-    working_room: u64,
+    working_space: u64,
     dead: bool,
 }
 
@@ -90,10 +90,10 @@ impl MemMeta {
         self.state.write().failing = error;
     }
 
-    /// Sets the working space, in bytes, that the store reports it needs. The store does not use
-    /// any disk space.
+    /// Sets the working space, in bytes, that the store reports as required. The simulated store
+    /// does not actually use disk space.
     pub fn set_working_room(&self, bytes: u64) {
-        self.state.write().working_room = bytes;
+        self.state.write().working_space = bytes;
     }
 
     /// Silently flips one bit in a row of `family`, so that only a checksum can detect it. Returns
@@ -203,7 +203,7 @@ impl MetaStore for MemMeta {
     }
 
     fn working_room(&self) -> u64 {
-        self.state.read_recursive().working_room
+        self.state.read_recursive().working_space
     }
 
     fn figures(&self) -> MetaStats {

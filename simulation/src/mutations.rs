@@ -422,7 +422,7 @@ pub enum Verdict {
     Unclean(String),
 }
 
-/// Runs one seed with a planted bug.
+/// Runs one seed, with the bug `mutation` planted if it is set.
 ///
 /// # Errors
 /// Returns an error if the binary was built without planted bugs or the run cannot complete.
@@ -435,7 +435,7 @@ pub fn run_with(
     run_plan(mutation, scenario, (seed, &(scenario.draw)(seed, options.span)), options)
 }
 
-/// Runs a plan with a planted bug.
+/// Runs a plan, with the bug `mutation` planted if it is set.
 ///
 /// # Errors
 /// Returns the same errors as [`run_with`].

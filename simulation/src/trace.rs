@@ -50,8 +50,8 @@ pub struct Event {
     pub from: NodeId,
     /// The destination node.
     pub to: NodeId,
-    /// The kind of event: `call`, `answer`, `piece`, `gossip`, `fault`, or a kind defined by a
-    /// scenario.
+    /// The kind of event, such as `call`, `arrived`, `gossip` or `fault`. Scenarios define
+    /// additional kinds.
     pub kind: &'static str,
     /// The requested service, or another number that distinguishes events of the same kind.
     pub number: u64,

@@ -14,8 +14,8 @@ use crate::mounts::SimMounts;
 /// The path of the data directory on every machine.
 const DATA_DIRECTORY: &str = "/data";
 
-/// The number of additional disks that faults can affect. A machine with at most this many also
-/// stores blobs in its data directory, so that one disk always remains.
+/// The number of additional disks that faults can affect. If a machine has no more additional disks
+/// than this, it also stores blobs in its data directory, so that one healthy disk always remains.
 const FAULTY_DISKS_MAX: u8 = 2;
 
 fn mount_path(fault: Fault) -> String {
@@ -94,9 +94,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether all extents left on a node's failed disks were requested from every peer
-    /// without success. Such a disk may have held the only replica of a failed PUT. If an object
-    /// record references the extent, the reads of the audit fail.
+    /// Returns whether every extent left on a node's failed disks is unrecoverable: the node
+    /// requested it from all peers without success. This can happen if a disk held the only replica
+    /// of a failed PUT. If an object record does reference such an extent, the audit detects the
+    /// loss when it reads the object.
     async fn only_unrecoverable_extents_remain(&self, node: &Node) -> anyhow::Result<bool> {
         for partition in node.coordinator.layout()?.partitions().iter() {
             if node.blobs.fetcher().has_recoverable_backlog(partition).await? {

@@ -15,8 +15,8 @@ use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};
 use crate::trace::Event;
 
-/// The time within which a member discovers a plan that was committed just before its proposer
-/// crashed.
+/// The time for which the layout must stay unchanged to count as final. Within this time, members
+/// discover any plan that was committed just before its proposer crashed.
 const STABLE_PERIOD: Duration = Duration::from_secs(12);
 
 /// The membership observed so far. It persists across node restarts.
@@ -25,7 +25,7 @@ pub(super) struct MemberTracker {
     latest: Mutex<Option<Arc<Layout>>>,
     /// Nodes that were removed while they appeared to be down, so the rebalance did not wait for
     /// them.
-    given_up: Mutex<BTreeSet<NodeId>>,
+    abandoned: Mutex<BTreeSet<NodeId>>,
     /// The number of operator actions so far.
     operators: Mutex<u64>,
 }
@@ -59,7 +59,7 @@ impl Cluster {
     /// checked.
     #[must_use]
     pub fn given_up(&self) -> BTreeSet<NodeId> {
-        self.member_tracker.given_up.lock().clone()
+        self.member_tracker.abandoned.lock().clone()
     }
 
     /// Returns the machines whose data is checked: all machines except those that were removed
@@ -77,7 +77,7 @@ impl Cluster {
             return;
         }
         for layout in self.layouts() {
-            self.member_tracker.given_up.lock().extend(&layout.course().lost);
+            self.member_tracker.abandoned.lock().extend(&layout.course().lost);
             let mut latest = self.member_tracker.latest.lock();
             if latest.as_ref().is_none_or(|latest| latest.version() < layout.version()) {
                 *latest = Some(layout);

@@ -247,8 +247,8 @@ impl Cluster {
         let mut machines = self.machines.lock();
         let machine = machines.get_mut(&node).context("the machine does not exist")?;
         let boot_seed = self.seed.of("wiped").of(&node.to_string()).with(machine.boots);
-        // Power is restored to read the identity, which peers would remember even if this machine
-        // lost power.
+        // The identity is read from the old disk, which needs power. A real node would learn the
+        // identity from its peers.
         machine.recover_storage(boot_seed, Power::steady());
         let directory: Arc<dyn Disk> = Arc::new(machine.disk.clone());
         let known = Identity::peek(&directory)?.context("the machine was never started")?;

@@ -75,7 +75,7 @@ fn run_seeds(
 ) -> anyhow::Result<Totals> {
     println!("scenario {}: {}", scenario.name, scenario.about);
     let (first, count) =
-        arguments.seed.map_or((arguments.first, arguments.seeds), |run_one| (run_one, 1));
+        arguments.seed.map_or((arguments.first, arguments.seeds), |seed| (seed, 1));
     let text = if arguments.verbose { TextLog::On } else { TextLog::Off };
     let options = RunOptions { span: Duration::from_secs(arguments.seconds), text };
     let run_one = |seed: Seed| {

@@ -109,9 +109,9 @@ fn add(sums: &mut Counts, counts: &Counts) {
 
 /// Formats counters as a comma-separated list.
 pub(super) fn format_counts(counts: &Counts) -> String {
-    let format_counts: Vec<String> =
+    let entries: Vec<String> =
         counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
-    format_counts.join(", ")
+    entries.join(", ")
 }
 
 /// Runs `run_one` for each seed and passes the reports to `show` in seed order.

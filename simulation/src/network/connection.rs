@@ -17,8 +17,8 @@ use super::host::RunningNode;
 /// The size of a packet without payload.
 const PACKET_BYTES: usize = 64;
 
-/// The receive window at each end, shared by all transfers. As on a real connection, about 30
-/// transfers can stall before they block the others.
+/// The size of the receive window at each end, which all transfers share. As on a real connection,
+/// about 30 stalled transfers fill the window and block the others.
 const RECEIVE_WINDOW_BYTES: usize = 16 << 20;
 
 /// The maximum delay between retransmissions.
@@ -97,10 +97,10 @@ impl Connection {
         let [at_listener, at_dialer] = &self.windows;
         let window = if direction == Direction::Forward { at_listener } else { at_dialer };
         let bytes = u32::try_from(bytes).ok()?;
-        let reserve_window = std::pin::pin!(Arc::clone(window).acquire_many_owned(bytes));
+        let acquire = std::pin::pin!(Arc::clone(window).acquire_many_owned(bytes));
         let ended = std::pin::pin!(self.closed());
-        match select(reserve_window, ended).await {
-            Either::Left((reserve_window, _)) => reserve_window.ok(),
+        match select(acquire, ended).await {
+            Either::Left((permit, _)) => permit.ok(),
             Either::Right(_) => None,
         }
     }
@@ -234,7 +234,8 @@ impl SimNetwork {
         (running.boot == end.boot).then(|| running.clone())
     }
 
-    /// Returns the values that the node at this endpoint puts in a frame header.
+    /// Returns the layout version and HLC timestamp that the node at this endpoint puts in a frame
+    /// header.
     pub(super) fn facts_out(&self, end: Endpoint) -> Option<(u64, u64)> {
         Some(self.running(end)?.facts?.outgoing())
     }

@@ -79,7 +79,7 @@ impl SimTransport {
         self.own.node
     }
 
-    /// Installs `facts` to write and read frame headers.
+    /// Installs the component that writes and reads the metadata in frame headers.
     pub fn link_facts(&self, facts: Arc<dyn FrameMetadata>) {
         let mut state = self.network.state.lock();
         let running =

@@ -1,7 +1,7 @@
 //! The health property (I11) for a cluster that has healed: its status must not be critical.
 //!
-//! Scenarios call this after they have read every acknowledged object. `tests/health.rs` checks both directions of the
-//! property under faults that do not heal.
+//! Scenarios run this check after they have read every acknowledged object. `tests/health.rs`
+//! checks both directions of the property under faults that do not heal.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Scenarios: the workloads that run in a simulated world, and the invariants that they check.
 //!
 //! A scenario generates a plan from a seed and then runs the plan. To add a scenario, write a
-//! module with `draw` and `run` functions like those in [`register`], and list it in [`ALL`].
+//! module with `generate_plan` and `run` functions like those in [`register`], and list it in
+//! [`ALL`].
 
 pub mod buckets;
 pub mod health;
@@ -172,7 +173,7 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// The scenario of this name.
+/// Looks up a scenario by name.
 #[must_use]
 pub fn find(name: &str) -> Option<Scenario> {
     ALL.iter().find(|scenario| scenario.name == name).copied()

@@ -1,10 +1,12 @@
 //! The phases that all cluster scenarios share.
 //!
-//! 1. *Setup*: the cluster is initialized and a bucket is created.
-//! 2. *Faults*: clients run while faults are injected, and safety invariants are checked.
-//! 3. *Core*: only a quorum of each partition is healed, and that quorum must make progress.
-//! 4. *Audit*: all faults are healed and all data is checked. The checks are repeated after
-//!    restarting every node.
+//! 1. *Setup* ([`Phase::Before`]): the cluster is initialized and a bucket is created.
+//! 2. *Faults* ([`Phase::Faults`]): clients run while faults are injected, and safety invariants
+//!    are checked.
+//! 3. *Core* ([`Phase::After`]): only a quorum of each partition is healed, and that quorum must
+//!    make progress.
+//! 4. *Audit* (also [`Phase::After`]): all faults are healed and all data is checked. The checks
+//!    are repeated after restarting every node.
 
 use std::sync::Arc;
 use std::time::Duration;

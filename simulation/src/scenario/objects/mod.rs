@@ -187,8 +187,9 @@ async fn run_phases(
     state.phase.enter(Phase::After);
     phases::finish_membership_changes(cluster, plan).await?;
 
-    // The core phase needs a majority to be sufficient. That is not the case if a wiped node is
-    // rebuilding, because it does not count toward a quorum, or if objects are erasure-coded.
+    // The core phase assumes that a majority of the replicas can serve all requests. The phase is
+    // skipped if a node was wiped, because a rebuilding node does not count toward a quorum. It is
+    // also skipped if objects are erasure-coded.
     if !plan.strikes(&[Kind::Wipe]) && plan.code.is_none() {
         let core = phases::heal_core(cluster, seed, plan);
         audit::check_liveness(cluster, state, &core, LIVENESS_TIMEOUT).await?;

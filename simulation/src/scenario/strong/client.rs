@@ -34,7 +34,7 @@ const RECORD_HEADER: &str = "x-amz-meta-head";
 /// The result of reading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReadResult {
-    head: Content,
+    record: Content,
     body: Content,
 }
 
@@ -315,7 +315,7 @@ impl Client {
     ) -> Result<ReadResult, CatalogError> {
         let call = self.begin("get", key, CallSemantics::plain(RegisterActions::NOTHING));
         let result = self.node.catalog.get_object(bucket, key, None).await;
-        let nothing = ReadResult { head: None, body: None };
+        let nothing = ReadResult { record: None, body: None };
         let seen = result.as_ref().map_or(nothing, |reader| self.identify(key, &reader.head));
         self.state.history.lock().set_success_actions(call, seen.views());
         self.end("get", call, &result);
@@ -378,7 +378,7 @@ impl Client {
                 &format!("I5: the object record matches no write: {record:?}"),
             );
         }
-        ReadResult { head: number, body: body.map(|(body, _)| body) }
+        ReadResult { record: number, body: body.map(|(body, _)| body) }
     }
 
     /// Lists the bucket page by page.
@@ -405,7 +405,7 @@ impl Client {
                     ListEntry::Object(head) if head.key == *key => Some(head),
                     _ => None,
                 });
-                let seen = head.and_then(|head| self.identify(key, head).head);
+                let seen = head.and_then(|head| self.identify(key, head).record);
                 self.state.history.lock().check_listed(key, seen, span);
             }
             self.record_operation("list", page.entries.len() as u64, "listed");
@@ -420,7 +420,7 @@ impl Client {
 impl ReadResult {
     fn views(self) -> RegisterActions {
         RegisterActions {
-            records: Some(Action::Read(self.head)),
+            records: Some(Action::Read(self.record)),
             bodies: Some(Action::Read(self.body)),
         }
     }

@@ -234,8 +234,9 @@ impl History {
                 |call: &&&Call| wrote(call).is_some() && call.begins > ends && call.ends < from;
             calls.iter().find(newer).map(|call| call.describe())
         };
-        // A header update with an unknown base may have found an existing object, which does not
-        // affect this check.
+        // Any write of the listed value that started before the listing ended can explain the
+        // result. For a header update with an unknown outcome, it does not matter here whether the
+        // update found an object.
         let sources = calls.iter().filter(|call| wrote(call) == Some(seen) && call.begins < to);
         let mut ends: Vec<u64> = sources.map(|call| call.ends).collect();
         if seen.is_none() {
@@ -299,8 +300,8 @@ impl History {
             "I2: the history of the {register:?} register is not linearizable up to logical \
                  time {tick}"
         );
-        // Failed preconditions prevent the removal of any write from the counterexample, so only
-        // its last operations are shown.
+        // If the history has failed preconditions, minimization cannot remove any write and the
+        // counterexample stays long. Only its last operations are shown.
         for (index, operation) in
             witness.iter().skip(witness.len().saturating_sub(WITNESS_LINES_MAX))
         {

@@ -1,4 +1,4 @@
-//! Check that repair never reports a replica as in sync while its machine is down.
+//! A check that repair never reports a replica as in sync while its machine is down.
 
 use std::sync::Arc;
 use std::time::Duration;
