@@ -395,7 +395,7 @@ mod tests {
 
     /// Creates a fake server binary that runs the shell command `line`.
     fn fake_server(directory: &tempfile::TempDir, line: &str) -> PathBuf {
-        let path = directory.path().join("stand-in");
+        let path = directory.path().join("fake-server");
         fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         path

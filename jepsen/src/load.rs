@@ -323,7 +323,8 @@ enum OperationResult {
 struct Worker {
     load: Arc<Load>,
     number: u64,
-    /// The process number in the history. It changes after each indeterminate operation.
+    /// The process number in the history. It increases by `step` after each indeterminate
+    /// operation.
     process: u64,
     step: u64,
     rng_state: u64,

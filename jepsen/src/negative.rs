@@ -42,8 +42,8 @@ pub const WORKLOAD: Workload = Workload::Lww;
 /// The fault mix of both runs: clock faults only.
 pub const MIX: &str = "c";
 
-/// Performs the run, checks its history for linearizability, and repeats the run at level `strong`.
-/// `linearizability` must use [`WORKLOAD`] and [`MIX`].
+/// Performs the `eventual` run, checks its history for linearizability, and repeats the run at
+/// level `strong`. The configuration must use [`WORKLOAD`] and [`MIX`].
 ///
 /// # Errors
 /// Returns the same errors as [`run`].

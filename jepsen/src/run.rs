@@ -348,7 +348,8 @@ impl Runner<'_> {
     ) -> anyhow::Result<()> {
         let read = testbed.damage_found().await?;
         let mut rounds = vec![read];
-        // The first round to finish was already in progress, so the first wait covers two rounds.
+        // The first scrub round to finish started before this wait, so the first wait covers two
+        // rounds.
         for scrubs in [2, 1] {
             if !testbed.await_scrubs(scrubs).await? {
                 context.violation("the nodes did not finish scrubbing in time".to_owned());
@@ -387,7 +388,7 @@ impl Runner<'_> {
         (0..self.config.clients).map(start).collect()
     }
 
-    /// Waits until all requests have succeeded for [`CALM`].
+    /// Waits until all requests have succeeded for [`STABLE_PERIOD`].
     async fn await_availability(&mut self, context: &WorkloadContext) {
         let began = self.clock.monotonic();
         let mut stable_for = Duration::ZERO;

@@ -292,8 +292,8 @@ impl Writer {
         self.side_writes.writes += 1;
     }
 
-    /// Reads the key and overwrites the values read. If this side has no replica of the key, reads
-    /// fail until the first write, so the first write is blind.
+    /// Reads the key and overwrites the values that were read. If this side has no replica of the
+    /// key, reads fail until the side has written it. The first write then has no causal context.
     async fn write_value(&mut self, node: usize, key: &str) {
         let at = Target { node, bucket: VALUES, key };
         let read = self.worker.kv_get(at, None).await;
@@ -455,8 +455,8 @@ fn last_writes(lines: &[&KeyWrites]) -> Option<(u64, u64)> {
     one.acknowledged.zip(other.acknowledged).filter(|_| is_known)
 }
 
-/// Checks the current write `current_write` and the `lost` writes of an object, and describes the first
-/// violation. A write is `None` if its ETag is unknown.
+/// Checks the current write and the `lost` writes of an object, and describes the first violation.
+/// A write is `None` if its ETag is unknown.
 fn check_object(
     lines: &[&KeyWrites],
     current_write: Option<u64>,

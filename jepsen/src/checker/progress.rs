@@ -66,8 +66,8 @@ pub fn faults(entries: &[Entry]) -> Vec<FaultInterval> {
     found
 }
 
-/// Error texts of a replica that votes in a newer voter configuration than the request, from
-/// current and from older binaries.
+/// Fragments of the error that a replica returns if its voter configuration is newer than that of
+/// the request. The first is from current binaries and the second from older binaries.
 ///
 /// A node that lost its data directory creates a new voter configuration to regain its vote, some
 /// time after it restarts. A write in flight at that moment may have reached only this node, so its

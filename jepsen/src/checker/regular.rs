@@ -116,10 +116,13 @@ impl<'a> KeyChecker<'a> {
     }
 }
 
-/// An index that finds the most recently invoked write among the writes known at a given line.
+/// An index of writes by the history line at which each write became known, through its
+/// acknowledgement or through a read. It finds the most recently invoked write that is known at a
+/// given line.
 struct KnownWrites<'w, 'a> {
-    /// Sorted tuples of (line from which a write is known, latest invocation among the writes known
-    /// by then, the write with that invocation).
+    /// One tuple per write, sorted by the line at which the write became known. A tuple holds that
+    /// line, the latest invocation among all writes known by then, and the write with that
+    /// invocation.
     known: Vec<(u64, u64, &'w Access<'a>)>,
 }
 

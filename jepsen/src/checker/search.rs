@@ -209,9 +209,9 @@ struct Search<'a> {
     earlier: Vec<Option<usize>>,
     is_chosen: Vec<bool>,
     remaining: BTreeMap<Content, Remaining>,
-    /// `open` counts the unchosen definite operations. `unlike` counts the unchosen failed
-    /// compare-and-swaps and conditional deletes.
+    /// The number of unchosen operations that definitely took effect.
     open: usize,
+    /// The number of unchosen failed compare-and-swaps and conditional deletes.
     mismatches: usize,
     /// The next list position to examine, and the kind of choice to look for.
     cursor: usize,

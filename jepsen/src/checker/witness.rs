@@ -71,9 +71,9 @@ fn remove_chunks(witness: &mut Witness, fails: &mut Fails<'_>) {
     }
 }
 
-/// Returns `witness` without the removable operations in `range`. An observation is always removable.
-/// A write is removable if no remaining operation observed it and no remaining precondition result
-/// could depend on it.
+/// Returns `witness` without the removable operations in `range`. An observation is always
+/// removable. A write is removable if no remaining operation observed it and no remaining
+/// precondition result could depend on it.
 fn without(witness: &Witness, range: std::ops::Range<usize>) -> Witness {
     let observes = |operation: &Operation| operation.action.written().is_none();
     let stays =
@@ -93,7 +93,7 @@ fn without(witness: &Witness, range: std::ops::Range<usize>) -> Witness {
         .filter(|(index, (_, one))| {
             !range.contains(index) || matches!(one.action, Action::Swap(..)) || needed(one)
         })
-        .map(|(_, witness)| *witness)
+        .map(|(_, entry)| *entry)
         .collect()
 }
 

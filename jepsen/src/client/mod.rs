@@ -145,7 +145,8 @@ pub(crate) fn classify_write(reply: Result<HttpResponse, TransportError>) -> Out
     }
 }
 
-/// Classifies a response like [`classify_write`], and prefixes the reason of a failure with `prefix`.
+/// Classifies a response like [`classify_write`], and prefixes the reason of a failure with
+/// `prefix`.
 pub(crate) fn classify_write_with_prefix(
     prefix: &str,
     reply: Result<HttpResponse, TransportError>,

@@ -289,8 +289,8 @@ impl Run<'_> {
         let (operator, before) = (Arc::clone(&self.operator), self.cluster.members().to_vec());
         let plan = operator.stage(gateway, changes).await.map_err(anyhow::Error::msg)?;
         println!("{name}: replicas to move: {} (minimum: {})", plan.moved, plan.minimum);
-        // Force the commit. Overwritten data uses space until garbage collection, which exceeds the
-        // configured capacity of these nodes.
+        // The commit is forced because these nodes exceed their configured capacity: overwritten
+        // data uses space until it is garbage collected.
         let committed = operator.commit(gateway, DangerPolicy::Accepted).await;
         let layout = committed.map_err(anyhow::Error::msg)?;
         let remaining = remaining_members(&layout);

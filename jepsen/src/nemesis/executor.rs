@@ -18,7 +18,7 @@ use crate::operator::Operator;
 use crate::testbed::{PacketStats, Testbed, between};
 use crate::workload::WorkloadContext;
 
-/// The number of active faults that keep a node killed (`down`) or paused (`still`).
+/// The numbers of active faults that keep a node down or paused.
 #[derive(Clone, Copy, Default)]
 struct NodeFaults {
     down: u32,

@@ -88,11 +88,11 @@ impl MembershipChange {
         gateway.retain(|node| Some(*node) != self.lost_node);
         let gateway = pick(&gateway, self.seed >> 8).ok_or("no member is available")?;
         if self.kind != Kind::Cancel || !layout.is_moving {
-            let choose_change = self
+            let change = self
                 .choose_change(layout, operator.machines())
                 .ok_or("no membership change is possible")?;
-            let description = describe(&choose_change);
-            let plan = operator.stage(gateway, vec![choose_change]).await?;
+            let description = describe(&change);
+            let plan = operator.stage(gateway, vec![change]).await?;
             self.check(&plan)?;
             // If a single node acknowledges writes, removing the lost node always requires force.
             let is_expected = |danger: &String| danger.contains("may lose recent writes");
@@ -223,8 +223,8 @@ fn pick<T: Copy>(from: &[T], random: u64) -> Option<T> {
     from.get(usize::try_from(index).ok()?).copied()
 }
 
-fn describe(choose_change: &StagedChange) -> String {
-    match choose_change {
+fn describe(change: &StagedChange) -> String {
+    match change {
         StagedChange::Add { node } => format!("add {node}"),
         StagedChange::Remove { node } => format!("remove {node}"),
         StagedChange::Replace { node, by } => format!("replace {node} by {by}"),
@@ -275,7 +275,7 @@ mod tests {
         };
         let mut changes: Vec<String> = (0..100)
             .filter_map(choose_change)
-            .map(|choose_change: StagedChange| describe(&choose_change))
+            .map(|change: StagedChange| describe(&change))
             .collect();
         changes.sort_unstable();
         changes.dedup();

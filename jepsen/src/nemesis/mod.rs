@@ -4,11 +4,12 @@
 //! # Invariants
 //! 1. The same seed, fault kinds, node count and duration produce the same schedule.
 //! 2. All faults that destroy data target the same node throughout a run, so data with W replicas
-//!    retains W − 1 intact replicas. A member that is removed while it is down is also that node.
+//!    retains W − 1 intact replicas. Only that node may be removed from the cluster while it is
+//!    down.
 //! 3. The effect of each fault is measured, not assumed. The nemesis counts dropped packets and
 //!    flipped bits, asks the kernel whether processes are stopped, and reads clock offsets from
 //!    other nodes.
-//! 4. When faults overlap on a node or link, the end of the last fault heals it.
+//! 4. When faults overlap on a node or link, the node or link is healed when the last of them ends.
 
 mod corruption;
 mod effect;

@@ -32,7 +32,8 @@ const INITIAL_DELAY: Duration = Duration::from_secs(2);
 /// store data.
 const INITIAL_MEMBERS_MIN: usize = 3;
 
-/// Durations of the faults and of the pauses in a lane, as (minimum, random range) in milliseconds.
+/// Duration of a fault and of the pause between two faults in a lane. Each pair holds the minimum
+/// and the maximum random addition, in milliseconds.
 const FAULT_MS: (u64, u64) = (4_000, 6_000);
 const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 
@@ -41,8 +42,8 @@ const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 const CHANGE_MS: (u64, u64) = (9_000, 5_000);
 
 impl Schedule {
-    /// Generates faults of these kinds for the duration `duration`. Faults run in up to three
-    /// overlapping lanes: network faults, node faults and membership changes.
+    /// Generates a schedule of length `duration` with faults of these kinds. Faults run in up to
+    /// three overlapping lanes: network faults, node faults and membership changes.
     #[must_use]
     pub fn draw(kinds: &[Kind], nodes: usize, duration: Duration, seed: u64) -> Self {
         let victim = 1 + random_index(mix(seed ^ 0x51_c7), nodes.min(INITIAL_MEMBERS_MIN));
@@ -135,10 +136,10 @@ impl Lane {
 
     fn random_nodes(&mut self, least: usize, most: usize) -> Vec<usize> {
         let count = least + random_index(self.next(), most.saturating_sub(least) + 1);
-        let mut random_nodes = self.shuffled();
-        random_nodes.truncate(count);
-        random_nodes.sort_unstable();
-        random_nodes
+        let mut nodes = self.shuffled();
+        nodes.truncate(count);
+        nodes.sort_unstable();
+        nodes
     }
 
     fn fault(&mut self, kind: Kind) -> Fault {
@@ -185,8 +186,8 @@ impl Lane {
         }
     }
 
-    /// Generates clock drift, or a jump in either direction. A jump is within the nodes' tolerance,
-    /// beyond it, or minutes long.
+    /// Generates clock drift, or a jump in either direction. A jump has one of three sizes: within
+    /// the offset that nodes tolerate, beyond that offset, or several minutes.
     fn clock(&mut self) -> Fault {
         let node = self.node();
         let sign = if self.next().is_multiple_of(2) { 1 } else { -1 };
@@ -342,7 +343,7 @@ mod tests {
                 order.iter().map(|node| reachable(&links, *node, nodes)).collect();
 
             assert!(
-                reachable_sets.iter().all(|reachable_sets| reachable_sets.len() > nodes / 2),
+                reachable_sets.iter().all(|set| set.len() > nodes / 2),
                 "{nodes}: {reachable_sets:?}"
             );
             assert!(nodes == 4 || reachable_sets.len() == nodes, "{nodes}: {reachable_sets:?}");

@@ -39,15 +39,15 @@ pub fn group_errors(calls: &[Call<'_>]) -> Vec<ErrorGroup> {
     for call in calls.iter().filter(|call| !call.was_served()) {
         let error = call.end.and_then(|end| end.error.as_deref());
         let none = if call.end.is_some() { "no reason given" } else { "no response" };
-        let what = kind(error.unwrap_or(none));
+        let what = normalize(error.unwrap_or(none));
         let outcome = call.outcome();
-        let kind = kinds.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {
+        let group = kinds.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {
             let (functions, nodes) = (BTreeSet::new(), BTreeSet::new());
             ErrorGroup { what, outcome, count: 0, functions, nodes }
         });
-        kind.count += 1;
-        kind.functions.insert(call.f().to_owned());
-        kind.nodes.extend(call.begin.node);
+        group.count += 1;
+        group.functions.insert(call.f().to_owned());
+        group.nodes.extend(call.begin.node);
     }
     let mut sorted: Vec<ErrorGroup> = kinds.into_values().collect();
     sorted.sort_by_key(|group| std::cmp::Reverse(group.count));
@@ -64,29 +64,30 @@ pub fn group_errors(calls: &[Call<'_>]) -> Vec<ErrorGroup> {
     sorted
 }
 
-fn kind(error: &str) -> String {
-    let mut kind = String::new();
+/// Masks long digit sequences in an error message and truncates it.
+fn normalize(error: &str) -> String {
+    let mut message = String::new();
     let mut digits = String::new();
     for character in error.chars().chain(['\n']) {
         if character.is_ascii_digit() {
             digits.push(character);
             continue;
         }
-        kind.push_str(if digits.len() > DIGITS_MAX { "#" } else { &digits });
+        message.push_str(if digits.len() > DIGITS_MAX { "#" } else { &digits });
         digits.clear();
-        kind.push(character);
+        message.push(character);
     }
-    super::markup::shortened(kind.trim_end(), LENGTH_MAX)
+    super::markup::shortened(message.trim_end(), LENGTH_MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::kind;
+    use super::normalize;
 
     #[test]
     fn ports_are_masked_and_status_codes_are_not() {
-        assert_eq!(kind("503 from 127.0.0.1:49152"), "503 from 127.0.0.1:#");
-        assert_eq!(kind("took 12345"), "took #");
-        assert_eq!(kind("404"), "404");
+        assert_eq!(normalize("503 from 127.0.0.1:49152"), "503 from 127.0.0.1:#");
+        assert_eq!(normalize("took 12345"), "took #");
+        assert_eq!(normalize("404"), "404");
     }
 }

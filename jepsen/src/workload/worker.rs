@@ -53,15 +53,15 @@ pub struct KvRead {
 
 /// One client.
 pub struct Worker {
-    ground: Arc<WorkloadContext>,
+    context: Arc<WorkloadContext>,
     process: u64,
     rng_state: u64,
 }
 
 impl Worker {
-    pub(super) fn new(ground: Arc<WorkloadContext>, process: u64, seed: u64) -> Self {
+    pub(super) fn new(context: Arc<WorkloadContext>, process: u64, seed: u64) -> Self {
         let rng_state = mix(seed ^ mix(process));
-        Self { ground, process, rng_state }
+        Self { context, process, rng_state }
     }
 
     /// Returns a random number below `bound`.
@@ -80,18 +80,18 @@ impl Worker {
     pub async fn rest(&mut self, below: Duration) {
         let millis = u64::try_from(below.as_millis()).unwrap_or(u64::MAX);
         let pause = Duration::from_millis(self.draw(millis));
-        self.ground.clock.sleep(pause).await;
+        self.context.clock.sleep(pause).await;
     }
 
     /// Returns the workload's bucket.
     pub(super) fn bucket(&self) -> &'static str {
-        self.ground.bucket
+        self.context.bucket
     }
 
     /// Returns the state that all clients share.
     #[must_use]
     pub fn ground(&self) -> &Arc<WorkloadContext> {
-        &self.ground
+        &self.context
     }
 
     /// Stores a new object. Returns the write number and the outcome, which includes any ETag.
@@ -100,14 +100,14 @@ impl Worker {
         at: Target<'_>,
         sizes: BodySizes,
     ) -> (u64, Completion<Option<String>>) {
-        let number = self.ground.next_write();
+        let number = self.context.next_write();
         let written = sizes.of(number);
         let mut operation = self.operation("write", at);
         operation.value = number.into();
         operation.bytes = Some(written.length);
         self.invoke(&operation);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        let outcome = self.ground.client.put(s3, &at.path(), written.bytes()).await;
+        let s3 = self.context.locations[at.node - 1].s3;
+        let outcome = self.context.client.put(s3, &at.path(), written.bytes()).await;
         let completion = self.record_completion(operation, outcome, |operation, etag| {
             operation.etag.clone_from(etag)
         });
@@ -121,15 +121,15 @@ impl Worker {
         sizes: BodySizes,
         (old, etag): &(Option<u64>, Option<String>),
     ) -> Completion<Option<String>> {
-        let number = self.ground.next_write();
+        let number = self.context.next_write();
         let written = sizes.of(number);
         let mut operation = self.operation("cas", at);
         operation.value = json!([old, number]);
         operation.bytes = Some(written.length);
         self.invoke(&operation);
         let condition = etag.as_deref().map_or(Condition::Absent, Condition::Matches);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        let outcome = self.ground.client.put_if(s3, &at.path(), written.bytes(), condition).await;
+        let s3 = self.context.locations[at.node - 1].s3;
+        let outcome = self.context.client.put_if(s3, &at.path(), written.bytes(), condition).await;
         self.record_completion(operation, outcome, |operation, etag| {
             operation.etag.clone_from(etag)
         })
@@ -145,8 +145,8 @@ impl Worker {
         let mut operation = self.operation("cas", at);
         operation.value = json!([old, null]);
         self.invoke(&operation);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        let outcome = self.ground.client.delete_if(s3, &at.path(), condition).await;
+        let s3 = self.context.locations[at.node - 1].s3;
+        let outcome = self.context.client.delete_if(s3, &at.path(), condition).await;
         Some(self.record_completion(operation, outcome, |_, ()| ()))
     }
 
@@ -154,8 +154,8 @@ impl Worker {
     pub async fn delete(&mut self, at: Target<'_>) -> Completion<()> {
         let operation = self.operation("delete", at);
         self.invoke(&operation);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        let outcome = self.ground.client.delete(s3, &at.path()).await;
+        let s3 = self.context.locations[at.node - 1].s3;
+        let outcome = self.context.client.delete(s3, &at.path()).await;
         self.record_completion(operation, outcome, |_, ()| ())
     }
 
@@ -170,8 +170,8 @@ impl Worker {
         let mut operation = self.operation("read", at);
         operation.mode = level.map(str::to_owned);
         self.invoke(&operation);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        match self.ground.client.get_at(s3, &at.path(), level).await {
+        let s3 = self.context.locations[at.node - 1].s3;
+        match self.context.client.get_at(s3, &at.path(), level).await {
             Outcome::Ok(None) => {
                 self.record(&operation, Kind::Ok, None);
                 Some((None, None))
@@ -203,17 +203,17 @@ impl Worker {
         at: Target<'_>,
         context: Option<&str>,
     ) -> (u64, Completion<WriteResponse>) {
-        let number = self.ground.next_write();
+        let number = self.context.next_write();
         let written = BodySizes::Small.of(number);
         let mut operation = self.operation("write", at);
         operation.value = number.into();
         operation.bytes = Some(written.length);
         operation.context = context.map(str::to_owned);
         self.invoke(&operation);
-        let kv = self.ground.locations[at.node - 1].kv;
+        let kv = self.context.locations[at.node - 1].kv;
         let bucket_and_key = (at.bucket, at.key);
         let outcome =
-            self.ground.client.kv_put(kv, bucket_and_key, written.bytes(), context.into()).await;
+            self.context.client.kv_put(kv, bucket_and_key, written.bytes(), context.into()).await;
         let completion = self.record_completion(operation, outcome, |operation, response| {
             operation.context.clone_from(&response.context);
             operation.ts.clone_from(&response.stamp);
@@ -226,8 +226,8 @@ impl Worker {
         let mut operation = self.operation("read", at);
         operation.mode = level.map(str::to_owned);
         self.invoke(&operation);
-        let kv = self.ground.locations[at.node - 1].kv;
-        let read = match self.ground.client.kv_get(kv, (at.bucket, at.key), level).await {
+        let kv = self.context.locations[at.node - 1].kv;
+        let read = match self.context.client.kv_get(kv, (at.bucket, at.key), level).await {
             Outcome::Ok(read) => read,
             Outcome::Fail(reason) | Outcome::Info(reason) => {
                 self.record(&operation, Kind::Fail, Some(reason));
@@ -259,8 +259,8 @@ impl Worker {
         let mut operation = self.operation("delete", at);
         operation.context = context.map(str::to_owned);
         self.invoke(&operation);
-        let kv = self.ground.locations[at.node - 1].kv;
-        let outcome = self.ground.client.kv_delete(kv, (at.bucket, at.key), context.into()).await;
+        let kv = self.context.locations[at.node - 1].kv;
+        let outcome = self.context.client.kv_delete(kv, (at.bucket, at.key), context.into()).await;
         self.record_completion(operation, outcome, |operation, response| {
             operation.context.clone_from(&response.context)
         })
@@ -270,8 +270,8 @@ impl Worker {
     pub async fn list(&mut self, at: Target<'_>) -> Option<Vec<String>> {
         let mut operation = self.operation("list", at);
         self.invoke(&operation);
-        let s3 = self.ground.locations[at.node - 1].s3;
-        match self.ground.client.list(s3, at.bucket, at.key).await {
+        let s3 = self.context.locations[at.node - 1].s3;
+        match self.context.client.list(s3, at.bucket, at.key).await {
             Outcome::Ok(keys) => {
                 let full_keys = keys.iter().map(|key| format!("{}/{key}", at.bucket));
                 operation.value = full_keys.collect::<Vec<String>>().into();
@@ -293,12 +293,12 @@ impl Worker {
     ) {
         self.record(operation, Kind::Ok, Some(message.clone()));
         let Target { node, bucket, key } = at;
-        self.ground.violation(format!("through node {node}, {bucket}/{key} holds {message}"));
+        self.context.violation(format!("through node {node}, {bucket}/{key} holds {message}"));
     }
 
     /// Returns the same target with a randomly chosen node.
     pub(super) fn on_random_node<'a>(&mut self, at: Target<'a>) -> Target<'a> {
-        let nodes = self.ground.nodes();
+        let nodes = self.context.nodes();
         Target { node: self.pick(&nodes).unwrap_or(at.node), ..at }
     }
 
@@ -323,8 +323,8 @@ impl Worker {
     }
 
     pub(super) fn record(&self, operation: &Operation, kind: Kind, error: Option<String>) {
-        self.ground.count(kind, error.as_deref());
-        self.ground.history().append(operation, kind, error);
+        self.context.count(kind, error.as_deref());
+        self.context.history().append(operation, kind, error);
     }
 
     /// Records the completion of a write. After an indeterminate outcome, the client switches to a
@@ -348,7 +348,7 @@ impl Worker {
             }
             Outcome::Info(reason) => {
                 self.record(&operation, Kind::Info, Some(reason));
-                self.process = self.ground.next_process();
+                self.process = self.context.next_process();
                 Completion::Info
             }
         }
