@@ -46,6 +46,7 @@ mod erasure;
 mod error;
 mod extent;
 mod extent_row;
+mod extent_write;
 mod fetch_queue;
 mod fetch_throttle;
 mod fetcher;

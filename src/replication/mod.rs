@@ -78,8 +78,9 @@ pub use replica::rebuild::RebuildProgress;
 pub use replica::replica_set::ReplicaSet;
 pub(crate) use replica::revision::{LocalRow, Revision};
 pub use replica::row_format::leaf_key;
+pub use replica::row_key::RowKey;
 pub use replica::status::{LocalStatus, PartitionStatus};
-pub use replica::table::{InlineInfo, Record, RowKey, TableId, Tables};
+pub use replica::table::{InlineInfo, Record, TableId, Tables};
 pub use replica::version::{Version, VersionOrder};
 pub use replica::votes::learner::{TableSnapshot, UndecidedRows};
 

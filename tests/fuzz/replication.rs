@@ -13,8 +13,9 @@ use super::replica::message::{
     ScanVisibility, SliceRequest, WireRowKey,
 };
 use super::replica::row_format::{RowFlags, parse_sum_key, record_in, stored_value};
+use super::replica::row_key::RowKey;
 use super::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices, encode_slices};
-use super::replica::table::{Presence, RowKey, TableId};
+use super::replica::table::{Presence, TableId};
 use super::replica::version::Version;
 use super::replica::watermarks::Watermark;
 use crate::causality::HybridTime;

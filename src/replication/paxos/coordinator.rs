@@ -18,7 +18,7 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::ReadDetail;
 use crate::replication::replica::mode::{ReplicationMode, era_of};
 use crate::replication::replica::row_format::record_in;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
 use super::state::PaxosState;

@@ -10,7 +10,6 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::Coordinator;
 use crate::causality::HybridTime;
 use crate::codec::FormatError;
 use crate::consensus::rules::{ProductionRules, Rules};
@@ -19,23 +18,25 @@ use crate::consensus::{
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, deadline_in, metrics, probe, timeout_at};
+use crate::env::{Monotonic, deadline_in, metrics, probe};
 use crate::membership::Liveness;
 use crate::replication::quorum::level::{Level, ServiceLevel};
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::replication::replica::message::{ReplicaReply, ReplicaRequest, WireRowKey};
-use crate::replication::replica::table::{RowKey, Schema};
-use crate::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::Schema;
+use crate::replication::replica::votes::message::{Objection, PaxosRequest};
+use crate::replication::replica::votes::value::Value;
+use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
+use super::Coordinator;
 use super::operation::{
     ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
 };
 use super::response::{VoteResponse, VoteResult, classify_failure, decode_answer};
-use crate::replication::replica::votes::message::{Objection, PaxosRequest};
-use crate::replication::replica::votes::value::Value;
 
-static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_strong_operations_total",
         "Number of operations run through Paxos. The outcome label is done, mismatch (condition \
@@ -54,7 +55,7 @@ static ROUND_RETRIES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
 const PHASE_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The protocol's safety rules, with a hook for a planted bug.
-struct SafetyRules;
+pub(super) struct SafetyRules;
 
 impl Rules for SafetyRules {
     fn may_tell_mismatch(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
@@ -64,134 +65,43 @@ impl Rules for SafetyRules {
 }
 
 /// The state of one Paxos operation in progress.
-struct ProposerDriver {
-    coordinator: Coordinator,
-    schema: Arc<dyn Schema>,
-    plan: ReplicaPlan,
-    row: RowKey,
-    operation: PaxosOperation,
-    proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
-    responses: FuturesUnordered<BoxFuture<'static, VoteResponse>>,
+pub(super) struct ProposerDriver {
+    pub(super) coordinator: Coordinator,
+    pub(super) schema: Arc<dyn Schema>,
+    pub(super) plan: ReplicaPlan,
+    pub(super) row: RowKey,
+    pub(super) operation: PaxosOperation,
+    pub(super) proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
+    pub(super) responses: FuturesUnordered<BoxFuture<'static, VoteResponse>>,
     /// The sequence number of the current request. Transport failures count only for the current
     /// request.
-    request_number: u32,
+    pub(super) request_number: u32,
     /// The time of the last ballot used, or of the highest ballot that caused a rejection.
-    last_ballot_time: HybridTime,
+    pub(super) last_ballot_time: HybridTime,
     /// The deadline of the current request.
-    until: Monotonic,
+    pub(super) until: Monotonic,
     /// Whether the current request is a `Prepare`.
-    is_preparing: bool,
+    pub(super) is_preparing: bool,
     /// The ballot and record of the last `Accept` sent.
-    sent: Option<(Ballot, Bytes)>,
+    pub(super) sent: Option<(Ballot, Bytes)>,
     /// The record that this operation itself produced. A later value may include this operation's
     /// effect, but that value belongs to another operation and must not be returned to this client.
-    own_record: Option<Bytes>,
-    accepted: BTreeSet<NodeId>,
+    pub(super) own_record: Option<Bytes>,
+    pub(super) accepted: BTreeSet<NodeId>,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a full
     /// disk. A bucket change takes precedence over other reasons.
-    objection: Option<(NodeId, Objection)>,
+    pub(super) objection: Option<(NodeId, Objection)>,
     /// The replicas that rejected the current request for such a reason.
-    objectors: BTreeSet<NodeId>,
+    pub(super) objectors: BTreeSet<NodeId>,
     /// The causes of those rejections.
-    objections: ReplicaFailures,
+    pub(super) objections: ReplicaFailures,
     /// The reasons that other replicas did not respond.
-    reasons: ReplicaFailures,
+    pub(super) reasons: ReplicaFailures,
     /// The highest voter configuration reported by a replica, if it is newer than this operation's.
-    newer_config: Option<VoterConfigNumber>,
+    pub(super) newer_config: Option<VoterConfigNumber>,
 }
 
 impl Coordinator {
-    /// Runs an operation on a row through Paxos. The operation is linearizable with all other
-    /// operations on the row.
-    ///
-    /// # Errors
-    /// Returns [`ReplicationError::Unavailable`], which states whether the operation may have taken
-    /// effect. If the replicas rejected the operation and nothing was changed, returns their reason
-    /// instead.
-    pub async fn resolve(
-        &self,
-        row: &RowKey,
-        operation: PaxosOperation,
-    ) -> Result<PaxosReceipt, ReplicationError> {
-        let deadline = self.deadline();
-        let row_lock = self.paxos_state.row_lock(row);
-        let row_guard = timeout_at(&*self.site.clock, deadline, row_lock.lock_owned()).await;
-        let Some(row_guard) = row_guard else {
-            let reason = "timed out waiting for other requests on the same key".to_owned();
-            return Err(ReplicationError::Busy(reason));
-        };
-        let mut number = self.replica.electorates().voting();
-        let mut replica_watch = self.new_retry_state();
-        let had_no_effect = |error: &ReplicationError| {
-            matches!(error, ReplicationError::Unavailable { outcome: Certainty::None, .. })
-        };
-        let resolved = loop {
-            let resolved = self.resolve_locked(row, operation.clone(), deadline).await;
-            if !resolved.as_ref().is_err_and(had_no_effect) {
-                break resolved;
-            }
-            // If the voter configuration or the replica set has changed, retry as a new operation.
-            let voting = self.replica.electorates().voting();
-            if voting <= number && !self.should_retry(&mut replica_watch).await {
-                break resolved;
-            }
-            number = voting;
-        };
-        drop(row_guard);
-        let outcome = match &resolved {
-            Ok(PaxosReceipt { resolution: Resolution::Mismatch(_), .. }) => "mismatch",
-            Ok(_) => "done",
-            Err(ReplicationError::Unavailable { outcome: Certainty::Unknown, .. }) => "unknown",
-            Err(_) => "none",
-        };
-        OPERATIONS.with_label_values(&[outcome]).inc();
-        resolved
-    }
-
-    async fn resolve_locked(
-        &self,
-        row: &RowKey,
-        request: PaxosOperation,
-        deadline: Monotonic,
-    ) -> Result<PaxosReceipt, ReplicationError> {
-        let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
-        let schema = Arc::clone(self.replica.schema(row.table)?);
-        let number = self.replica.electorates().voting();
-        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
-        let operation_id = OperationId::from_bytes(self.site.entropy.next_id());
-        let intent = request.wanted.intent(&schema)?;
-        let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
-        let mut driver = ProposerDriver {
-            coordinator: self.clone(),
-            schema,
-            plan,
-            row: row.clone(),
-            operation: request,
-            proposer,
-            responses: FuturesUnordered::new(),
-            request_number: 0,
-            last_ballot_time: self.paxos_state.latest(row),
-            until: deadline,
-            is_preparing: false,
-            sent: None,
-            own_record: None,
-            accepted: BTreeSet::new(),
-            objection: None,
-            objectors: BTreeSet::new(),
-            objections: ReplicaFailures::default(),
-            reasons: ReplicaFailures::default(),
-            newer_config: None,
-        };
-        let outcome = driver.run(deadline).await?;
-        self.paxos_state.record_latest(row, driver.last_ballot_time, self.site.now());
-        if let Some(newer_config) = driver.newer_config {
-            // A replica already votes in the newer configuration, so all members know its number.
-            // This node must adopt it, or all its future rounds would be rejected.
-            self.replica.electorates().follow(newer_config).await?;
-        }
-        driver.finish(outcome)
-    }
-
     /// Sends a Paxos request to one replica.
     fn send_vote(
         &self,
@@ -230,7 +140,10 @@ impl Coordinator {
 
 impl ProposerDriver {
     /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
-    async fn run(&mut self, deadline: Monotonic) -> Result<Outcome<Value>, ReplicationError> {
+    pub(super) async fn run(
+        &mut self,
+        deadline: Monotonic,
+    ) -> Result<Outcome<Value>, ReplicationError> {
         let mut backoff = Backoff::default();
         let mut step = self.start_attempt(self.last_ballot_time, RetryMode::AsNew);
         loop {
@@ -520,7 +433,10 @@ impl ProposerDriver {
 
     /// Converts the outcome into a result. The remaining replicas receive the value in the
     /// background.
-    fn finish(mut self, outcome: Outcome<Value>) -> Result<PaxosReceipt, ReplicationError> {
+    pub(super) fn finish(
+        mut self,
+        outcome: Outcome<Value>,
+    ) -> Result<PaxosReceipt, ReplicationError> {
         let peers = &self.coordinator.peers;
         let me = self.coordinator.site.node;
         let is_down =

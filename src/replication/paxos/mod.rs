@@ -27,6 +27,7 @@ mod coordinator;
 mod driver;
 mod operation;
 mod registry_sync;
+mod resolve;
 mod response;
 mod state;
 mod voter_recovery;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::causality::HybridTime;
 use crate::consensus::BallotGenerator;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::types::NodeId;
 
 use super::registry_sync::RegistrySync;

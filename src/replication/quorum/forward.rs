@@ -24,7 +24,7 @@ use crate::net::Message;
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::{Outcome, ReplicationError};
 use crate::replication::replica::message::{ReplicaRequest, WireRowKey};
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::ring::Epoch;
 use crate::types::{FailureCause, NodeId};
 

@@ -6,7 +6,7 @@ use crate::replication::quorum::level::Level;
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::ReadDetail;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::types::NodeId;
 
 use super::QuorumCoordinator;

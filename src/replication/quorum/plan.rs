@@ -12,7 +12,7 @@ use crate::types::{NodeId, name_of};
 use super::level::Level;
 use crate::replication::replica::error::{Outcome, ReplicationError};
 use crate::replication::replica::replica_set::ReplicaSet;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 
 /// The replicas and fallback nodes for one request.
 #[derive(Clone, Debug)]

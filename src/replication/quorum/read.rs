@@ -12,7 +12,7 @@ use crate::replication::replica::digest::Digest;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
 use crate::replication::replica::read::RowContents;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::types::{FailureCause, NodeId};
 
 use super::QuorumCoordinator;

@@ -16,7 +16,8 @@ use crate::replication::replica::digest::{Digest, optional_digest};
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::ReadDetail;
 use crate::replication::replica::read::RowContents;
-use crate::replication::replica::table::{MergeEffect, RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::{MergeEffect, TableId};
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::QuorumCoordinator;

@@ -12,7 +12,7 @@ use crate::replication::replica::message::{
     QuorumStatus, ReplicaReply, ReplicaRequest, WireRowKey,
 };
 use crate::replication::replica::replica_set::ReplicaSet;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::version::Version;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 

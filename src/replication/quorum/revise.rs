@@ -17,7 +17,8 @@ use futures_util::future::join_all;
 use crate::causality::HybridTime;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::merge::encode_record;
-use crate::replication::replica::table::{Record, RowKey};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::Record;
 
 use super::QuorumCoordinator;
 use super::level::Level;

@@ -19,8 +19,9 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::{
     ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest, ScanVisibility, SliceRequest,
 };
+use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices};
-use crate::replication::replica::table::{RowKey, TableId};
+use crate::replication::replica::table::TableId;
 use crate::ring::Epoch;
 use crate::store::next_prefix;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};

@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::ScanVisibility;
+use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::scan_codec::ScanItem;
-use crate::replication::replica::table::{Presence, RowKey};
+use crate::replication::replica::table::Presence;
 
 use super::scan::{PageScan, ScanEntry, ScanQuery};
 

@@ -20,8 +20,9 @@ use crate::replication::replica::message::{
 };
 use crate::replication::replica::mode::ReplicationMode;
 use crate::replication::replica::replica_set::ReplicaSet;
+use crate::replication::replica::row_key::{RowKey, partition_in};
 use crate::replication::replica::scan_codec::{SliceRows, encode_slices};
-use crate::replication::replica::table::{RowKey, TableId, partition_in};
+use crate::replication::replica::table::TableId;
 use crate::replication::replica::version::Version;
 use crate::replication::replica::votes::acceptor::VoteRequest;
 

@@ -15,7 +15,7 @@ use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::local::CallerWaiting;
 use crate::replication::replica::message::QuorumStatus;
 use crate::replication::replica::message::ReplicaReply;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::version::Version;
 use crate::ring::Epoch;
 use crate::store::StoreError;

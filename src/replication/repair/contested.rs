@@ -11,7 +11,7 @@ use crate::replication::paxos::{CONFLICTS_RESOLVED, Coordinator};
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::mode::ReplicationMode;
 use crate::replication::replica::repair_queue::ContestedRow;
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 
 /// The delay before a failed resolution is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);

@@ -35,7 +35,8 @@ use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
 use crate::replication::replica::read::RowContents;
 use crate::replication::replica::row_format::{RowFlags, record_of};
-use crate::replication::replica::table::{RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
 use crate::store::{Family, KeyRange, MetaStore, Visit, next_prefix};
 use crate::types::NodeId;
@@ -318,7 +319,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::read_key_page;
-    use crate::replication::replica::table::{RowKey, TableId};
+    use crate::replication::replica::row_key::RowKey;
+    use crate::replication::replica::table::TableId;
     use crate::ring::Partition;
     use crate::store::{Family, ReadOnlyMeta, StoreError};
 

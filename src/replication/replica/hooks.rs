@@ -11,7 +11,8 @@ use crate::types::NodeId;
 
 use super::error::ReplicationError;
 use super::mode::ReplicationMode;
-use super::table::{RowKey, TableId};
+use super::row_key::RowKey;
+use super::table::TableId;
 
 /// The reason that a record is sent to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

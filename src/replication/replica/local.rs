@@ -30,9 +30,10 @@ use super::node_context::{CLOCK_DRIFT_MAX, NodeContext};
 use super::read::check_inline;
 use super::repair_queue::{ContestedRow, RepairQueue};
 use super::row_format::{RowFlags, record_in, stored_value, update_merkle_tree};
+use super::row_key::RowKey;
 use super::status::LocalStatus;
 use super::table::{
-    InlineSource, MergeEffect, RecordInfo, RowKey, Schema, TableId, Tables, VersionedRecord,
+    InlineSource, MergeEffect, RecordInfo, Schema, TableId, Tables, VersionedRecord,
 };
 use super::version::Version;
 use super::votes::voter_state::VoterState;

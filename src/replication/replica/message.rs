@@ -11,7 +11,8 @@ use crate::types::NodeId;
 
 use super::hint_ledger::HintStats;
 use super::hooks::WritePurpose;
-use super::table::{RowKey, TableId};
+use super::row_key::RowKey;
+use super::table::TableId;
 use super::version::Version;
 use super::votes::message::{PaxosRequest, PaxosResponse, VoterConfigRequest};
 

@@ -20,6 +20,7 @@ pub(super) mod repair_queue;
 pub(super) mod replica_set;
 pub(super) mod revision;
 pub(super) mod row_format;
+pub(super) mod row_key;
 pub(super) mod scan_codec;
 mod slice_scan;
 pub(super) mod status;

@@ -27,7 +27,8 @@ use super::error::ReplicationError;
 use super::hooks::{RowWrite, WritePurpose};
 use super::local::Replica;
 use super::row_format::record_in;
-use super::table::{RecordInfo, RowKey, TableId};
+use super::row_key::RowKey;
+use super::table::{RecordInfo, TableId};
 use super::votes::acceptor::votes_key;
 
 /// The protocol that decides the rows under a routing key.

@@ -17,7 +17,7 @@ use super::error::ReplicationError;
 use super::hint::HintKey;
 use super::local::Replica;
 use super::row_format::record_in;
-use super::table::RowKey;
+use super::row_key::RowKey;
 
 /// The conditions to check before a non-owned row is removed.
 #[derive(Clone, Copy, Debug)]

@@ -14,9 +14,10 @@ use super::error::ReplicationError;
 use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest};
 use super::row_format::{record_in, record_of};
+use super::row_key::RowKey;
 use super::scan_codec::SliceRows;
 use super::slice_scan::scan_slice;
-use super::table::{InlineInfo, RowKey, TableId};
+use super::table::{InlineInfo, TableId};
 
 /// The contents of a row on one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::env::NextStep;
 use crate::ring::Partition;
 
-use super::table::RowKey;
+use super::row_key::RowKey;
 
 /// The maximum number of queued rows. Rows beyond it are found again by later reads or by
 /// anti-entropy.

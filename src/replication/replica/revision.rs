@@ -18,7 +18,8 @@ use super::hooks::{RowWrite, WritePurpose};
 use super::local::Replica;
 use super::message::WireRowKey;
 use super::row_format::{RowFlags, record_in};
-use super::table::{Presence, RowKey, TableId};
+use super::row_key::RowKey;
+use super::table::{Presence, TableId};
 
 /// The maximum number of rows that one page visits, including tombstones.
 const PAGE_ROWS: usize = 1_024;

@@ -10,7 +10,8 @@ use crate::merkle::{Leaf, RowHash};
 use crate::ring::Partition;
 use crate::store::{Batch, Family};
 
-use super::table::{Presence, RowKey, TableId};
+use super::row_key::RowKey;
+use super::table::{Presence, TableId};
 
 const DELETED: u8 = 1;
 const MISSING: u8 = 1 << 1;

@@ -12,8 +12,9 @@ use super::digest::digest_of;
 use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest, ScanVisibility, SliceRequest};
 use super::row_format::{RowFlags, record_in};
+use super::row_key::stored_key;
 use super::scan_codec::{ROWS_VISITED_MAX, ScanItem, SliceRows, Tombstone};
-use super::table::{Presence, Schema, TableId, stored_key};
+use super::table::{Presence, Schema, TableId};
 use super::tombstone_spans::{SpanCache, TombstoneSpan};
 
 /// The maximum size of a scan response across all slices, in bytes. It is well below the message

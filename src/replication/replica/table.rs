@@ -10,7 +10,6 @@ use crate::causality::{HybridTime, Stamp};
 use crate::codec::{Crc32c, Format, FormatError, decode_format};
 use crate::consensus::{Ballot, Lineage};
 use crate::env::mutation::{Mutation, is_planted};
-use crate::ring::{Layout, Partition};
 use crate::store::Family;
 
 use super::error::ReplicationError;
@@ -547,56 +546,4 @@ impl Tables {
     pub(crate) fn schema(&self, table: TableId) -> Option<&Arc<dyn Schema>> {
         self.schemas.get(&table)
     }
-}
-
-/// The key of a replicated row, which determines its partition and its position in that partition.
-///
-/// The stored form is partition (big-endian) | routing key | sort key. Each partition is therefore
-/// one contiguous range, and so is each routing key within it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RowKey {
-    /// The table.
-    pub table: TableId,
-    /// The routing key, which is hashed to find the partition.
-    pub routing: Bytes,
-    /// The sort key, which orders rows with the same routing key.
-    pub sort: Bytes,
-}
-
-impl RowKey {
-    /// Returns the partition of this row under `layout`.
-    #[must_use]
-    pub fn partition(&self, layout: &Layout) -> Partition {
-        partition_in(layout, self.table, &self.routing)
-    }
-
-    /// Parses a stored key without its partition prefix. Returns `None` if the key is too short.
-    #[must_use]
-    pub fn parse(table: TableId, key: &Bytes) -> Option<Self> {
-        let length = table.routing_length(key.len())?;
-        let (routing, sort) = (key.get(..length)?.len(), key.slice(length..));
-        Some(Self { table, routing: key.slice(..routing), sort })
-    }
-
-    /// Returns the stored key of this row.
-    #[must_use]
-    pub fn stored(&self, partition: Partition) -> Bytes {
-        stored_key(partition, &self.routing, &self.sort)
-    }
-}
-
-/// Returns the partition of the rows of `table` with this routing key.
-#[must_use]
-pub(crate) fn partition_in(layout: &Layout, table: TableId, routing: &[u8]) -> Partition {
-    if table.is_full_copy() { Partition(0) } else { layout.partition_of(routing) }
-}
-
-/// Builds the stored key of a row.
-#[must_use]
-pub(crate) fn stored_key(partition: Partition, routing: &[u8], sort: &[u8]) -> Bytes {
-    let mut key = Vec::with_capacity(4 + routing.len() + sort.len());
-    key.extend_from_slice(&partition.as_u32().to_be_bytes());
-    key.extend_from_slice(routing);
-    key.extend_from_slice(sort);
-    key.into()
 }

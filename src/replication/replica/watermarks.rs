@@ -315,7 +315,8 @@ mod tests {
     use crate::replication::replica::error::ReplicationError;
     use crate::replication::replica::hooks::{Guard, IncomingWrite, Verdict, WritePurpose};
     use crate::replication::replica::node_context::NodeContext;
-    use crate::replication::replica::table::{RowKey, TableId};
+    use crate::replication::replica::row_key::RowKey;
+    use crate::replication::replica::table::TableId;
     use crate::ring::Partition;
     use crate::store::{CommitLimits, MetaOptions, RocksMeta, Rows};
     use crate::types::NodeId;

@@ -96,6 +96,7 @@ mod log;
 mod reader;
 mod record;
 mod recovery;
+mod request;
 mod scan;
 mod shared_index;
 mod tail_rewrite;

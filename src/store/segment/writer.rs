@@ -5,7 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::codec::Crc32c;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::probe;
+use crate::store::disk::DiskFile;
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Durability, Family, MetaStore};
+use crate::store::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
 
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
@@ -17,59 +25,10 @@ use super::record::{
     HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, encode_file_header,
 };
 use super::recovery::RecoveredLog;
+use super::request::{Action, Reply, Request, Work};
 use super::shared_index::LogGroup;
 use super::usage::{Move, UsageTracker};
 use super::{FragmentKey, SegmentNumber, SegmentOptions, rejection_error, saturating_u64};
-use crate::codec::Crc32c;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::store::disk::DiskFile;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, MetaStore};
-use crate::store::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
-
-pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, StoreError>>;
-
-/// A queued request with its queue permit, which is released once the request is written.
-pub(super) struct Request {
-    pub(super) work: Work,
-    pub(super) permits: Option<OwnedSemaphorePermit>,
-}
-
-pub(super) enum Work {
-    /// An operation on an extent, with the origin of the write.
-    Extent(FragmentKey, WriteSource, Action),
-    /// Copies chunks of a sealed extent and returns their new locations. The copies are dead bytes
-    /// until the index row is moved.
-    Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<ChunkLocation>> },
-    /// Makes copies durable, replaces the index rows and returns the number of moved rows.
-    Move { moves: Vec<Move>, reply: Reply<u64> },
-    /// Makes all rows and the log position durable. Returns the members of `segments` that cannot
-    /// gain new references.
-    Checkpoint { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
-}
-
-pub(super) enum Action {
-    Chunk { number: u32, crc: Crc32c, payload: Bytes },
-    Seal { chunks: u32, record: Bytes, reply: Reply },
-    Whole { chunks: Vec<(Crc32c, Bytes)>, record: Bytes, reply: Reply },
-    Abandon,
-}
-
-impl Work {
-    /// Fails the request with `error`. The reply is discarded if the caller was cancelled.
-    pub(super) fn reject(self, error: &StoreError) {
-        match self {
-            Self::Extent(_, _, Action::Seal { reply, .. } | Action::Whole { reply, .. }) => {
-                drop(reply.send(Err(error.clone())));
-            }
-            Self::Extent(_, _, Action::Chunk { .. } | Action::Abandon) => {}
-            Self::Copy { reply, .. } => drop(reply.send(Err(error.clone()))),
-            Self::Move { reply, .. } => drop(reply.send(Err(error.clone()))),
-            Self::Checkpoint { reply, .. } => drop(reply.send(Err(error.clone()))),
-        }
-    }
-}
 
 /// An extent that has been appended to but not yet sealed.
 #[derive(Default)]

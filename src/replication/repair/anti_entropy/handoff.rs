@@ -24,7 +24,8 @@ use crate::reconfiguration::{ReplicaAssignments, may_drop_replica};
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::{HandoffRow, ReadDetail, WireRowKey};
 use crate::replication::replica::non_owned::NonOwnedRow;
-use crate::replication::replica::table::{RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
 use crate::types::NodeId;
 

@@ -14,7 +14,7 @@ use crate::replication::replica::digest::digest_of;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::message::{HandoffRow, QuorumStatus, ReadDetail, WireRowKey};
-use crate::replication::replica::table::RowKey;
+use crate::replication::replica::row_key::RowKey;
 use crate::ring::Partition;
 use crate::types::NodeId;
 

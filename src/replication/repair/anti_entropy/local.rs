@@ -11,7 +11,8 @@ use crate::replication::replica::digest::digest_of;
 use crate::replication::replica::row_format::{
     RowCounter, RowFlags, TreeEntry, contributions, parse_sum_key, record_in, sum_key, sums_prefix,
 };
-use crate::replication::replica::table::{Presence, RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::{Presence, TableId};
 use crate::ring::Partition;
 use crate::store::{
     Family, KeyRange, MetaStore, StoreError, Visit, has_unflagged_missing_extents, next_prefix,

@@ -87,7 +87,8 @@ mod tests {
     use crate::codec::encode_format;
     use crate::replication::replica::hint::{HintKey, HintRow};
     use crate::replication::replica::hint_ledger::HintStats;
-    use crate::replication::replica::table::{RowKey, TableId};
+    use crate::replication::replica::row_key::RowKey;
+    use crate::replication::replica::table::TableId;
     use crate::ring::Partition;
     use crate::store::{Family, ReadOnlyMeta, StoreError};
     use crate::types::NodeId;

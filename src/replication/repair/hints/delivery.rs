@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::causality::HybridTime;
@@ -19,13 +19,16 @@ use crate::replication::quorum::level::Level;
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::digest::digest_of;
 use crate::replication::replica::error::{Outcome, ReplicationError};
+use crate::replication::replica::hint::{HintKey, HintRow};
+use crate::replication::replica::hint_ledger::{HintLedger, HintStats};
 use crate::replication::replica::message::{
     HandoffRow, ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey,
 };
 use crate::replication::replica::non_owned::NonOwnedRow;
 use crate::replication::replica::read::RowContents;
 use crate::replication::replica::replica_set::ReplicaSet;
-use crate::replication::replica::table::{RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::TableId;
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, next_prefix};
 use crate::types::NodeId;
@@ -33,8 +36,7 @@ use crate::types::NodeId;
 use super::backoff::{DeliveryBackoff, PassOutcome};
 use super::corrupt::CorruptHints;
 use super::count::{count, first_of_each};
-use crate::replication::replica::hint::{HintKey, HintRow};
-use crate::replication::replica::hint_ledger::{HintLedger, HintStats};
+use super::pusher::ExtentPusher;
 
 /// The maximum number of rows in one message. The next constant limits their size in bytes.
 const BATCH_ROWS: usize = 64;
@@ -52,23 +54,6 @@ static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyL
         "Number of hinted rows delivered to their target replicas.",
     )
 });
-
-/// The transfer of an extent's data to a replica of that extent.
-pub trait ExtentPusher: Send + Sync {
-    /// Sends the data that `record`, a row of [`TableId::Extents`], refers to. Completes when the
-    /// data is on the peer's stable storage, or when it is clear that there is no data to send.
-    fn push(
-        &self,
-        target: NodeId,
-        row: RowKey,
-        record: Bytes,
-    ) -> BoxFuture<'static, Result<(), String>>;
-
-    /// Returns the number of unreferenced rows in a partition whose data is missing locally.
-    fn unreferenced_rows(&self, _partition: Partition) -> u64 {
-        0
-    }
-}
 
 /// A hint and its row, ready for delivery.
 struct HintDelivery {

@@ -33,5 +33,7 @@ mod backoff;
 mod corrupt;
 mod count;
 mod delivery;
+mod pusher;
 
-pub use delivery::{ExtentPusher, Hints};
+pub use delivery::Hints;
+pub use pusher::ExtentPusher;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
 use crate::codec::{Format, FormatError, decode_format, encode_format};
 use crate::consensus::rules::ProductionRules;
 use crate::consensus::{
@@ -24,11 +23,9 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, Verdict, WritePurpose};
 use crate::replication::replica::local::{Replica, WriteResult};
 use crate::replication::replica::read::check_inline;
-use crate::replication::replica::repair_queue::ContestedRow;
 use crate::replication::replica::row_format::record_in;
-use crate::replication::replica::table::{
-    InlineSource, MergeEffect, RecordInfo, RowKey, Schema, TableId,
-};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::{InlineSource, MergeEffect, RecordInfo, Schema, TableId};
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, RowUpdate, StoreError};
 
@@ -462,77 +459,6 @@ impl Replica {
             _ => Ok(WriteResult { newer: None, knew_more }),
         }
     }
-
-    /// Queues a row whose incoming value was blocked, so that a Paxos round resolves it.
-    pub(in crate::replication) fn mark_contested(
-        &self,
-        write: &RowWrite<'_>,
-    ) -> Result<(), ReplicationError> {
-        let tombstone = self.schema(write.row.table)?.emptied(write.record)?;
-        let details = ContestedRow { partition: write.partition, n: write.n, tombstone };
-        self.contested_rows.enqueue(write.row, details);
-        Ok(())
-    }
-
-    /// Adds the acceptor state that must outlive a removed row to `batch`: the promise, and the
-    /// fact that a value was accepted. Nothing is retained if the purge watermark already covers
-    /// the promise.
-    pub(in crate::replication::replica) fn retire_votes(
-        &self,
-        table: TableId,
-        key: &Bytes,
-        value: &[u8],
-        purged: HybridTime,
-        batch: &mut Batch,
-    ) -> Result<(), ReplicationError> {
-        let votes = votes_key(table, key);
-        let stored = self.rows.newest(Family::Votes, &votes)?;
-        let record = Bytes::copy_from_slice(record_in(value));
-        let held = decode_accepted(&**self.schema(table)?, record, Bytes::new())?;
-        let before =
-            stored.as_ref().map(|stored| decode_format::<AcceptorRow>(stored)).transpose()?;
-        let (promised, trail) = before.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
-            (votes.promised, votes.trail)
-        });
-        let mut acceptor = Acceptor::from_parts(promised, Some(held), trail);
-        acceptor.lose();
-        if acceptor.promised().time <= purged {
-            if stored.is_some() {
-                batch.delete(Family::Votes, votes);
-            }
-            return Ok(());
-        }
-        store_votes(batch, &votes, acceptor, None, stored.as_ref())
-    }
-
-    /// Returns the latest bucket epoch in which this node promised or accepted a ballot for the
-    /// row.
-    pub(in crate::replication) fn latest_paxos_epoch(
-        &self,
-        row: &RowKey,
-        key: &Bytes,
-        held: Option<&[u8]>,
-    ) -> Result<Option<u32>, ReplicationError> {
-        let votes = self.rows.newest(Family::Votes, &votes_key(row.table, key))?;
-        let votes = votes.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
-        let schema = self.schema(row.table)?;
-        let held = held.map(|held| schema.facts(held)).transpose()?;
-        let decided = held.filter(|held| held.lineage.is_some()).map(|held| held.ballot.era);
-        Ok(decided.max(votes.map(|votes| votes.promised.era)))
-    }
-
-    /// Returns whether this node promised a ballot above `ballot`. Such a round may replace a row
-    /// from before the bucket became strong.
-    pub(in crate::replication) fn is_promised_above(
-        &self,
-        row: &RowKey,
-        key: &Bytes,
-        ballot: Ballot,
-    ) -> Result<bool, ReplicationError> {
-        let votes = self.rows.newest(Family::Votes, &votes_key(row.table, key))?;
-        let votes = votes.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
-        Ok(votes.is_some_and(|votes| votes.promised > ballot))
-    }
 }
 
 fn record_of(ask: &PaxosRequest) -> &Bytes {
@@ -601,7 +527,7 @@ pub(super) fn put_votes(
 }
 
 /// Stores the acceptor state, unless the row itself already implies all of it.
-fn store_votes(
+pub(super) fn store_votes(
     batch: &mut Batch,
     key: &Bytes,
     acceptor: Acceptor<Value>,

@@ -15,7 +15,8 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::local::Replica;
 use crate::replication::replica::row_format::record_in;
-use crate::replication::replica::table::{RecordInfo, RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::{RecordInfo, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, Visit};
 

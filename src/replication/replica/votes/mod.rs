@@ -19,6 +19,7 @@
 pub(in crate::replication) mod acceptor;
 mod idle_promises;
 pub(in crate::replication) mod learner;
+pub(in crate::replication) mod maintenance;
 pub(in crate::replication) mod message;
 pub(in crate::replication) mod promise_transfer;
 pub(in crate::replication) mod value;

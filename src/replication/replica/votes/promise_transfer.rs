@@ -12,7 +12,8 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::local::Replica;
 use crate::replication::replica::repair_queue::ContestedRow;
 use crate::replication::replica::row_format::{RowFlags, record_in};
-use crate::replication::replica::table::{RowKey, TableId};
+use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
 
