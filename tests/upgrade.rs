@@ -97,7 +97,7 @@ fn newer_format_is_rejected_with_type_name() {
     let error = Catalog::tables().upgraded(TableId::Objects, &stored).unwrap().unwrap_err();
 
     assert!(matches!(error, FormatError::Unknown { .. }));
-    assert!(error.to_string().contains("object head"), "{error}");
+    assert!(error.to_string().contains("object record"), "{error}");
 }
 
 #[test]

@@ -214,8 +214,8 @@ fn second_open_reports_that_the_directory_is_locked() {
     let disk = OsDisk::open(directory.path()).map(|_| ()).unwrap_err();
     let meta = RocksMeta::open(&rows, MetaOptions::default()).map(|_| ()).unwrap_err();
 
-    assert!(disk.to_string().contains("another process holds it"), "{disk}");
-    assert!(meta.to_string().contains("another process holds it"), "{meta}");
+    assert!(disk.to_string().contains("another process holds the lock"), "{disk}");
+    assert!(meta.to_string().contains("another process holds the lock"), "{meta}");
 }
 
 #[test]

@@ -1064,7 +1064,7 @@ fn undecidable_completion_returns_an_unknown_outcome() {
                     panic!("{again}")
                 };
                 assert_eq!(outcome, Outcome::Unknown);
-                assert!(reason.contains("none can tell"), "{reason}");
+                assert!(reason.contains("cannot determine whether"), "{reason}");
             }
             assert_object_size(&harness.node(3), &bucket, &key, 50).await;
         });
