@@ -38,7 +38,8 @@ pub(super) struct ExtentWrite {
     plan: ReplicaPlan,
     /// Number of seals required for the extent to count as written.
     needed: usize,
-    /// Number of seals required to avoid copying the extent to replicas. It is at least `needed`.
+    /// Number of seals required for an erasure-coded extent to stay erasure-coded. With fewer
+    /// seals, it is rewritten as a replicated extent. The value is at least `needed`.
     wanted: usize,
     /// The stripe encoder, or `None` if the extent is replicated.
     encoder: Option<StripeEncoder>,
@@ -264,8 +265,9 @@ impl ExtentWrite {
         Ok(())
     }
 
-    /// Waits for capacity in a lane's queue, and returns whether the piece was queued. Does not
-    /// wait for an unresponsive node if the `others` form a quorum.
+    /// Waits for capacity in a lane's queue, and returns whether the piece was queued. `others` is
+    /// the number of other lanes. If they form a quorum, the call does not wait for an unresponsive
+    /// node.
     async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
         let clock = &*self.context.coordinator.site().clock;
         let transport = self.context.coordinator.transport();
@@ -333,8 +335,8 @@ impl ExtentWrite {
     }
 
     /// Collects the results of the remaining lanes in the background, and schedules repair for the
-    /// replicas that missed the extent. The lanes own their chunks, are bounded and end on their
-    /// own.
+    /// replicas that missed the extent. Each lane owns its chunks, uses bounded memory and ends
+    /// without further input.
     fn finish_in_background(
         mut self,
         mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>>,

@@ -14,8 +14,8 @@
 //! - *A replica leaves the partition during the write.* Its seal does not count, because it may
 //!   already have finished its handoff.
 //! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a
-//!   new plan leaves too few nodes for its code.* The extent is copied to replicas before the write
-//!   finishes.
+//!   layout change leaves too few nodes for its code.* The extent is rewritten as a replicated
+//!   extent before the write finishes.
 //! - *The client disconnects after the first extents.* No record refers to those extents, so they
 //!   are freed immediately.
 
@@ -43,7 +43,8 @@ const SEALING_MAX: usize = 2;
 /// extents and frees the sealed ones.
 pub struct BlobWriter {
     context: Arc<BlobContext>,
-    /// The reader for erasure-coded extents that must be copied to replicas.
+    /// The reader that is used when an erasure-coded extent must be rewritten as a replicated
+    /// extent.
     reader: BlobReader,
     bytes: BlobWriteParams,
     pending: BytesMut,
@@ -52,7 +53,7 @@ pub struct BlobWriter {
     current: Option<ExtentWrite>,
     sealing: Vec<ExtentWrite>,
     written: Vec<ExtentRef>,
-    /// Written extents that have fewer durable fragments than they need to stay erasure-coded.
+    /// Written extents that have too few durable fragments to stay erasure-coded.
     incomplete: BTreeSet<ExtentId>,
 }
 
@@ -75,7 +76,7 @@ impl BlobWriter {
         }
     }
 
-    /// Appends `bytes`, and waits while the replicas' queues are full.
+    /// Appends data to the body, and waits while the replicas' queues are full.
     ///
     /// # Errors
     /// Returns an error if fewer than a quorum of replicas remain.
