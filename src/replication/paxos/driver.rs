@@ -51,7 +51,7 @@ static ROUND_RETRIES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     )
 });
 
-/// The request timeout divided by this number is the timeout of one Paxos phase.
+/// The ratio of the request timeout to the timeout of one Paxos phase.
 const PHASE_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The protocol's safety rules, with a hook for a planted bug.
@@ -88,8 +88,8 @@ pub(super) struct ProposerDriver {
     /// effect, but that value belongs to another operation and must not be returned to this client.
     pub(super) own_record: Option<Bytes>,
     pub(super) accepted: BTreeSet<NodeId>,
-    /// The last replica that rejected a request outside the protocol, and its reason, such as a full
-    /// disk. A bucket change takes precedence over other reasons.
+    /// The last replica that rejected a request outside the protocol, and its reason, such as a
+    /// full disk. A bucket change takes precedence over other reasons.
     pub(super) objection: Option<(NodeId, Objection)>,
     /// The replicas that rejected the current request for such a reason.
     pub(super) objectors: BTreeSet<NodeId>,
@@ -206,7 +206,7 @@ impl ProposerDriver {
         matches!(self.objection, Some((_, Objection::StaleBucket)))
     }
 
-    /// Returns whether the replicas that objected leave too few others to form a majority.
+    /// Returns whether the bucket is stale, or the objecting replicas prevent a majority.
     fn is_declined(&self) -> bool {
         self.is_bucket_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
     }

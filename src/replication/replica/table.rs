@@ -299,8 +299,8 @@ pub(crate) trait Schema: Send + Sync {
         watermark: HybridTime,
     ) -> Result<Option<Bytes>, FormatError>;
 
-    /// Returns whether `local` contains or supersedes everything in `other_record`. `other_record` may be corrupt,
-    /// but corruption alone never makes the result true.
+    /// Returns whether `local` contains or supersedes everything in `other_record`, which may be
+    /// corrupt. Corruption alone never makes the result true.
     fn covers(&self, local: &[u8], other_record: &[u8]) -> bool;
 
     /// Merges like [`Schema::merge`], but replaces a corrupt local record if the incoming record

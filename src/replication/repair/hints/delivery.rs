@@ -38,8 +38,9 @@ use super::corrupt::CorruptHints;
 use super::count::{count, first_of_each};
 use super::pusher::ExtentPusher;
 
-/// The maximum number of rows in one message. The next constant limits their size in bytes.
+/// The maximum number of rows in one message.
 const BATCH_ROWS: usize = 64;
+/// The size in bytes at which a message is full.
 const BATCH_BYTES: usize = 1 << 20;
 /// The interval at which the worker checks for deliverable hints.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The interface through which hinted handoff sends extent data, which a higher layer stores.
+//! The interface through which hinted handoff sends extent data. A higher layer stores that data.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

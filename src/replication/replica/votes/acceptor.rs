@@ -190,8 +190,8 @@ impl Replica {
         }
     }
 
-    /// Decides a vote under the row lock. Sets `never_accepted` if this node has never accepted the proposed
-    /// ballot.
+    /// Decides a vote under the row lock. Sets `never_accepted` if this node has never accepted
+    /// the proposed ballot.
     fn cast(
         &self,
         locked: &LockedVote<'_>,
