@@ -1,7 +1,7 @@
 //! The `quorate workers` command, which lists a node's background workers.
 
 use crate::admin::{WorkerActivity, WorkerInfo, WorkersReport};
-use crate::types::ByteCount;
+use crate::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -58,7 +58,7 @@ fn format_count(worker: &WorkerInfo, count: u64) -> Option<String> {
     let unit = worker.counts.as_deref()?;
     Some(match unit {
         "bytes" => ByteCount(count).to_string(),
-        _ => format!("{count} {unit}"),
+        _ => counted(count, unit.trim_end_matches('s')),
     })
 }
 
