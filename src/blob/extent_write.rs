@@ -369,9 +369,9 @@ pub(super) struct WrittenExtent {
 }
 
 /// A new extent id and its replicas.
-struct Placement {
-    id: ExtentId,
-    plan: ReplicaPlan,
+pub(super) struct Placement {
+    pub(super) id: ExtentId,
+    pub(super) plan: ReplicaPlan,
     /// Number of replicas that appear to be down.
     down: usize,
 }
@@ -379,7 +379,7 @@ struct Placement {
 impl Placement {
     /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
     /// fewest replicas down.
-    fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
+    pub(super) fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
         let entropy = &context.coordinator.site().entropy;
         let mut best: Option<Self> = None;
         for _ in 0..ID_ATTEMPTS_MAX {

@@ -35,7 +35,6 @@
 //! records the bytes that *should* exist. A replica stores an extent's bytes if and only if its own
 //! row for the extent is live.
 
-mod attached;
 mod availability;
 mod cached_read;
 mod compaction;
@@ -64,6 +63,7 @@ mod scrubber;
 mod server;
 mod service;
 mod sink;
+mod small_body;
 mod space_guard;
 mod stranded;
 mod wire;

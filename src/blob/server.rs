@@ -9,7 +9,6 @@ use crate::net::{BulkStream, HandlerError, Message};
 use crate::store::StoreError;
 use crate::types::ExtentId;
 
-use super::attached::store_attached;
 use super::context::BlobContext;
 use super::erasure::{FragmentRebuilder, FragmentSource};
 use super::extent::{CHUNK_BYTES, LOCAL_SLOT, READ_BATCH_CHUNKS};
@@ -17,6 +16,7 @@ use super::flow_control::wait_for_credit;
 use super::lane::{LaneError, lane_reply};
 use super::probe::ExtentProber;
 use super::registrar::ExtentRegistrar;
+use super::small_body::store_small_body;
 use super::wire::{BlobReply, BlobRequest, PROBE_EXTENTS_MAX, PieceHeader};
 
 /// The component that serves extent reads, writes and queries from peers.
@@ -61,7 +61,7 @@ impl BlobServer {
                         checksums.len()
                     )));
                 }
-                lane_reply(store_attached(&self.context, extent, &checksums, &body, record).await)
+                lane_reply(store_small_body(&self.context, extent, &checksums, &body, record).await)
             }
             BlobRequest::Holds { extent } => match self.context.has_extent(extent) {
                 true => BlobReply::Held,

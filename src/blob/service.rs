@@ -14,7 +14,6 @@ use crate::ring::Partition;
 use crate::store::{Disks, Family, StoreError};
 use crate::types::{ByteCount, ExtentId, NodeId};
 
-use super::attached::put_attached;
 use super::compaction::{Compactor, node_used_percent};
 use super::context::BlobContext;
 use super::disk_recovery::DiskRecovery;
@@ -29,10 +28,11 @@ use super::registrar::ExtentRegistrar;
 use super::release::{discard_extents, free_extent};
 use super::scrubber::Scrubber;
 use super::server::BlobServer;
+use super::small_body::{PlaceBy, put_small_body};
 use super::stranded::{BlockedOperation, Reference, StrandedExtent, StrandedSet};
 use super::writer::BlobWriter;
 
-/// Maximum number of acknowledged attached bodies (up to 1 MiB each) that are still being sent to a
+/// Maximum number of acknowledged small bodies (up to 1 MiB each) that are still being sent to a
 /// slow replica.
 const LATE_BODIES_MAX: usize = 48;
 
@@ -69,7 +69,7 @@ struct Components {
     fetcher: ExtentFetcher,
     rebuilder: FragmentRebuilder,
     scrub_interval: Duration,
-    /// Permits for acknowledged attached bodies that are still being sent to their slowest replicas.
+    /// Permits for acknowledged small bodies that are still being sent to their slowest replicas.
     late_bodies: Arc<Semaphore>,
 }
 
@@ -175,7 +175,20 @@ impl Blobs {
         BlobWriter::new(&self.inner.context, &self.inner.reader, bytes)
     }
 
-    /// Writes a small body to the replicas of its object record.
+    /// Writes a small body in one message to each replica, as an extent that is placed by its id.
+    ///
+    /// # Errors
+    /// Returns an error if fewer replicas stored the body than the consistency level requires.
+    pub async fn put_small(
+        &self,
+        bytes: BlobWriteParams,
+        body: Bytes,
+    ) -> Result<ExtentRef, BlobError> {
+        let Components { context, late_bodies, .. } = &*self.inner;
+        put_small_body(context, late_bodies, PlaceBy::ExtentId, bytes, body).await
+    }
+
+    /// Writes a small body to the replicas of its object record, as earlier releases did.
     ///
     /// # Errors
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
@@ -184,7 +197,8 @@ impl Blobs {
         bytes: BlobWriteParams,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
-        put_attached(&self.inner.context, &self.inner.late_bodies, bytes, body).await
+        let Components { context, late_bodies, .. } = &*self.inner;
+        put_small_body(context, late_bodies, PlaceBy::Object, bytes, body).await
     }
 
     /// Permanently marks an extent as deleted by writing a tombstone to `row`. `object` is the

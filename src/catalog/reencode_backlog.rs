@@ -3,6 +3,7 @@
 //! counting again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 use crate::registry::bucket_of;
 use crate::registry::settings::{StorageAmount, StorageClass};
 use crate::ring::LayoutVersion;
-use crate::types::{BucketId, Code};
+use crate::types::{BucketId, ByteCount, Code};
 
 use super::encoding_policy::{ExtentForm, Mismatch};
 use super::rows::{BodyLocation, StoredObject};
@@ -73,6 +74,9 @@ pub(super) struct ShardStatus {
 /// The shared re-encoding state of one node.
 #[derive(Default)]
 pub(super) struct ReencodeBacklog {
+    /// The value of `store.attached_max`. It is unset until the catalog exists, because the write
+    /// hook is created first.
+    pub(super) small_body_max: OnceLock<ByteCount>,
     /// The forms written to each index shard since the job last collected them.
     pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<WrittenForm>>>,
     /// The shards that this node is responsible for.
@@ -85,6 +89,9 @@ impl ReencodeBacklog {
     /// Records an object that was written to `shard`. Small objects are never erasure-coded, so
     /// they skip the lock.
     pub(super) fn record_object(&self, shard: &Bytes, object: &StoredObject) {
+        if self.small_body_max.get().is_some_and(|max| object.has_small_body(*max)) {
+            return;
+        }
         match &object.body {
             BodyLocation::Inline { .. } | BodyLocation::Attached(_) => {}
             BodyLocation::Manifest(_) => self.record(shard, [WrittenForm::Manifest(object.class)]),

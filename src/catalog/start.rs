@@ -54,6 +54,7 @@ impl Catalog {
     #[must_use]
     pub fn new(parts: CatalogParts) -> Self {
         let CatalogParts { coordinator, directory, blobs, heads, classes, limits } = parts;
+        heads.backlog.small_body_max.get_or_init(|| limits.attached_max);
         Self {
             coordinator,
             directory,

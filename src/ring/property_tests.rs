@@ -103,6 +103,24 @@ fn assert_balanced(layout: &Layout) {
     }
 }
 
+/// Extents, including small bodies, are placed by random ids, so a node's share of their bytes is
+/// its share of the partitions.
+#[test]
+fn extents_fill_large_clusters_evenly() {
+    const EXTENTS: u128 = 400_000;
+    for (nodes, partitions) in [(100, 4_096), (400, 16_384)] {
+        let layout = first(partitions, &members(nodes, 4));
+        let mut replicas = vec![0_u128; layout.members().len()];
+        for id in 0..EXTENTS {
+            let partition = layout.partition_of(&id.to_be_bytes());
+            layout.row(partition)[..3].iter().for_each(|&at| replicas[usize::from(at)] += 1);
+        }
+
+        let (fullest, mean) = (replicas.iter().max().unwrap(), 3 * EXTENTS / u128::from(nodes));
+        assert!(fullest * 10 <= mean * 11, "{nodes} nodes: the fullest has {fullest}, mean {mean}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod request_costs;
+mod small_bodies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

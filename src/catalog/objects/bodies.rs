@@ -1,4 +1,4 @@
-//! Storage of request bodies. A body is read to its end and stored inline, attached or as extents,
+//! Storage of request bodies. A body is read to its end and stored inline or as extents,
 //! depending on its size, before any record references it.
 
 use bytes::{Bytes, BytesMut};
@@ -106,7 +106,7 @@ impl Catalog {
         encryption.map(with_key).transpose().map(BodyCipher)
     }
 
-    /// Reads a body to its end and stores it inline, attached or as extents, depending on its size.
+    /// Reads a body to its end and stores it inline or as extents, depending on its size.
     pub(super) async fn store_body(
         &self,
         params: BlobWriteParams,
@@ -139,8 +139,9 @@ impl Catalog {
             let place = BodyLocation::Inline { crc: Crc32c::of(&whole), length };
             return body_cipher.stored((place, whole), size as u64, verified);
         }
-        let extent = self.blobs.put_attached(params, whole).await?;
-        body_cipher.stored((BodyLocation::Attached(extent), Bytes::new()), size as u64, verified)
+        let extent = self.blobs.put_small(params, whole).await?;
+        let place = BodyLocation::Extents(vec![extent]);
+        body_cipher.stored((place, Bytes::new()), size as u64, verified)
     }
 
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.

@@ -27,7 +27,7 @@ use futures_util::StreamExt as _;
 use crate::blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
 use crate::catalog::error::CatalogError;
 use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
+use crate::catalog::rows::{ObjectRow, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::ListedVersion;
 use crate::causality::HybridTime;
@@ -99,10 +99,10 @@ impl Catalog {
             // records whose data may have been garbage collected.
             let started_at = self.coordinator.site().start_time();
             let bytes = self.extent_write_params_for_class(class, bucket, key, started_at)?;
-            let mut extents = match &found.object.body {
-                // Small bodies are stored with their record in every class.
-                BodyLocation::Inline { .. } | BodyLocation::Attached(_) => Vec::new(),
-                place => self.extents_of(bucket, place).await?,
+            // Small bodies are replicated in every class.
+            let mut extents = match found.object.has_small_body(self.limits.attached_max) {
+                true => Vec::new(),
+                false => self.extents_of(bucket, &found.object.body).await?,
             };
             let moved = self.rewrite_batch(&bytes, &mut extents, code).await?;
             let is_last = !extents.iter().any(|extent| needs_rewrite(extent, code));

@@ -20,7 +20,7 @@ use crate::replication::{
     Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
 use crate::ring::Reassignment;
-use crate::types::{Key, UploadId};
+use crate::types::{ByteCount, Key, UploadId};
 
 /// The number of records per page.
 const PAGE_ROWS: usize = 256;
@@ -104,18 +104,31 @@ fn malformed(table: &str) -> CatalogError {
     CatalogError::Internal { reason: format!("a key in the {table} table is malformed") }
 }
 
-fn body_of_object(cursor: Cursor, record: &[u8]) -> Result<Option<ScannedBody>, CatalogError> {
+fn body_of_object(
+    cursor: Cursor,
+    record: &[u8],
+    small_max: ByteCount,
+) -> Result<Option<ScannedBody>, CatalogError> {
     let row = decode_format::<ObjectRow>(record)?;
     let (Some(lineup), Some(object)) = (VersionState::of(&row), row.object) else {
         return Ok(None);
     };
+    if object.has_small_body(small_max) {
+        return Ok(None);
+    }
     let (key, holder) = (key_of(cursor.from.clone())?, BodyRecord::Object(lineup.id()));
     Ok(Some(ScannedBody { cursor, key, holder, class: object.class, place: object.body }))
 }
 
-fn body_of_version(cursor: Cursor, record: &[u8]) -> Result<Option<ScannedBody>, CatalogError> {
+fn body_of_version(
+    cursor: Cursor,
+    record: &[u8],
+    small_max: ByteCount,
+) -> Result<Option<ScannedBody>, CatalogError> {
     let Some(stored) = decode_format::<VersionRow>(record)?.stored else { return Ok(None) };
-    let Some(object) = stored.object else { return Ok(None) };
+    let Some(object) = stored.object.filter(|object| !object.has_small_body(small_max)) else {
+        return Ok(None);
+    };
     let (key, name) = parse_version_key(&cursor.from).ok_or_else(|| malformed("versions"))?;
     let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
     let (key, holder) = (key_of(key)?, BodyRecord::Object(id));
@@ -144,13 +157,14 @@ impl Catalog {
         };
         let page = self.coordinator.scan(&query).await?;
         let (mut bodies, mut upload) = (Vec::new(), None);
+        let small_max = self.limits.attached_max;
         for entry in page.entries {
             let ScanEntry::Row { sort, record } = entry else { continue };
             let at = Cursor { table, from: sort };
             let body = match table {
                 TableId::Uploads => self.body_of_upload(shard, at, &record, &mut upload).await?,
-                TableId::Versions => body_of_version(at, &record)?,
-                _ => body_of_object(at, &record)?,
+                TableId::Versions => body_of_version(at, &record, small_max)?,
+                _ => body_of_object(at, &record, small_max)?,
             };
             bodies.extend(body.filter(|body| shard.may_differ(body)));
         }

@@ -16,7 +16,7 @@ use crate::env::UnixMillis;
 use crate::registry::BucketRecord;
 use crate::registry::settings::StorageClass;
 use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
-use crate::types::{BucketId, Key, UploadId};
+use crate::types::{BucketId, ByteCount, Key, UploadId};
 
 /// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,8 @@ pub(crate) enum BodyLocation {
     /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
     Inline { crc: Crc32c, length: u32 },
-    /// Stored in one extent in the segment logs of the object record's replicas.
+    /// Stored in one extent in the segment logs of the object record's replicas. Only earlier
+    /// releases write this form.
     #[serde(rename = "a")]
     Attached(ExtentRef),
     /// Stored in these extents, in order. Each extent is placed by its own ID.
@@ -76,6 +77,18 @@ pub(crate) struct StoredObject {
 }
 
 impl StoredObject {
+    /// Returns whether the body is replicated and has at most `max` bytes. Such a body is never
+    /// erasure-coded on its own, whatever its storage class.
+    pub(crate) fn has_small_body(&self, max: ByteCount) -> bool {
+        match &self.body {
+            BodyLocation::Inline { .. } | BodyLocation::Attached(_) => true,
+            BodyLocation::Extents(extents) => {
+                self.size <= max.0 && matches!(&extents[..], [extent] if extent.code.is_none())
+            }
+            BodyLocation::Manifest(_) => false,
+        }
+    }
+
     pub(crate) const fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }

@@ -1,5 +1,8 @@
-//! Writes of attached bodies. An attached body is small and is stored on the replicas of its object
-//! record, with one message and one sync per replica.
+//! Writes of small bodies: one message and one sync per replica.
+//!
+//! The body is one extent that is placed by its own id, so that the bodies of a bucket spread over
+//! all nodes. Earlier releases *attached* the extent to its object record, by placing it with the
+//! object's routing key. Attached bodies are still read, repaired and collected.
 //!
 //! The body is replicated in the same way as a record ([`Fanout`]). At strict consistency
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided
@@ -23,22 +26,25 @@ use crate::types::{ExtentId, NodeId};
 use super::context::BlobContext;
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, CHUNK_BYTES, ExtentRecord, ExtentRef, LOCAL_SLOT};
+use super::extent_write::Placement;
 use super::lane::{LaneError, lane_result, quorum_error};
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long a replica may be silent before a fallback node takes its place.
 const FALLBACK_DELAY: Duration = Duration::from_millis(500);
 
-/// An attached body that is being sent to its replicas.
-struct AttachedBody {
+/// A small body that is being sent to its replicas.
+struct SmallBody {
     context: Arc<BlobContext>,
     id: ExtentId,
+    /// The key that selects the partition of the extent.
+    routing: Bytes,
     bytes: BlobWriteParams,
     body: Bytes,
     checksums: Vec<Crc32c>,
 }
 
-impl Payload for AttachedBody {
+impl Payload for SmallBody {
     type Remark = LaneError;
 
     const HEARS_ALL: bool = false;
@@ -48,8 +54,7 @@ impl Payload for AttachedBody {
         node: NodeId,
         hinted_for: Option<NodeId>,
     ) -> BoxFuture<'static, WriteResponse<LaneError>> {
-        let (length, routing) = (self.body.len() as u64, &self.bytes.object.routing);
-        let record = self.context.record(length, routing, &self.bytes);
+        let record = self.context.record(self.body.len() as u64, &self.routing, &self.bytes);
         let record = encode_format(&ExtentRecord { hinted_for, ..record });
         let (context, extent, body) = (Arc::clone(&self.context), self.id, self.body.clone());
         let checksums = self.checksums.clone();
@@ -57,12 +62,12 @@ impl Payload for AttachedBody {
             let stored = match record {
                 Err(error) => Err(LaneError::Failed(error.to_string())),
                 Ok(record) if node == context.local_node() => {
-                    store_attached(&context, extent, &checksums, &body, record.into()).await
+                    store_small_body(&context, extent, &checksums, &body, record.into()).await
                 }
                 Ok(record) => {
                     let record = record.into();
                     let request = BlobRequest::PutWhole { extent, checksums, record };
-                    send_attached(&context, node, request, body).await
+                    send_small_body(&context, node, request, body).await
                 }
             };
             let outcome = match &stored {
@@ -78,21 +83,39 @@ impl Payload for AttachedBody {
     }
 }
 
-/// Writes a small body to the replicas of its object record.
+/// The key by which a small body is placed.
+#[derive(Clone, Copy)]
+pub(super) enum PlaceBy {
+    ExtentId,
+    /// The routing key of the object record, which makes the body an attached one.
+    Object,
+}
+
+/// Writes a small body as one extent.
 ///
 /// # Errors
 /// Returns an error if fewer replicas stored the body than the consistency level requires.
-pub(super) async fn put_attached(
+pub(super) async fn put_small_body(
     context: &Arc<BlobContext>,
     late_permits: &Arc<Semaphore>,
+    place_by: PlaceBy,
     bytes: BlobWriteParams,
     body: Bytes,
 ) -> Result<ExtentRef, BlobError> {
-    let plan = context.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
-    let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
+    let (id, routing, plan) = match place_by {
+        PlaceBy::ExtentId => {
+            let Placement { id, plan, .. } = Placement::new(context, bytes.n, bytes.level)?;
+            (id, Bytes::copy_from_slice(id.as_bytes()), plan)
+        }
+        PlaceBy::Object => {
+            let plan = context.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
+            let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
+            (id, bytes.object.routing.clone(), plan)
+        }
+    };
     let length = body.len() as u64;
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
-    let body = AttachedBody { context: Arc::clone(context), id, bytes, body, checksums };
+    let body = SmallBody { context: Arc::clone(context), id, routing, bytes, body, checksums };
     let mut write = Fanout::begin(&context.coordinator, &plan, body, FALLBACK_DELAY);
     if !is_planted(Mutation::HeadBeforeBytes) && !write.reached().await {
         let failure = write.refused();
@@ -109,7 +132,7 @@ pub(super) async fn put_attached(
     Ok(ExtentRef { id, length, code: None })
 }
 
-pub(super) async fn store_attached(
+pub(super) async fn store_small_body(
     context: &BlobContext,
     extent: ExtentId,
     checksums: &[Crc32c],
@@ -127,7 +150,7 @@ pub(super) async fn store_attached(
     Ok(context.segments.put_whole(extent, LOCAL_SLOT, chunks, record).await?)
 }
 
-async fn send_attached(
+async fn send_small_body(
     context: &BlobContext,
     node: NodeId,
     request: BlobRequest,

@@ -1,0 +1,64 @@
+//! Placement of small bodies, which spread over all nodes although their object records occupy only
+//! 16 partitions.
+
+use futures_util::future::join_all;
+use quorate::catalog::CatalogLimits;
+use quorate::replication::Level;
+use quorate::types::{ByteCount, Key};
+use quorate_simulation::cluster::ClusterOptions;
+
+use super::{TestCluster, assert_object_size, put, with_options};
+
+const BODY_BYTES: usize = 2_000;
+
+fn stored_bytes(harness: &TestCluster, number: u8) -> u64 {
+    harness.node(number).blobs.segments().figures().live_bytes
+}
+
+#[test]
+fn one_bucket_of_small_objects_fills_twelve_nodes_evenly() {
+    const NODES: u8 = 12;
+    let options = ClusterOptions { nodes: NODES, partitions: 256, ..ClusterOptions::default() };
+    with_options(options, 1, |harness| async move {
+        let (bucket, node) = (&*harness.bucket(Level::Strong).await, &*harness.node(1));
+        for first in (0..4_000).step_by(20) {
+            let one = |number| async move {
+                put(node, bucket, &format!("{number}"), BODY_BYTES).await.unwrap();
+            };
+            join_all((first..first + 20).map(one)).await;
+        }
+        harness.sleep(1).await;
+
+        let stored: Vec<u64> = (1..=NODES).map(|number| stored_bytes(&harness, number)).collect();
+        let (fullest, total) = (*stored.iter().max().unwrap(), stored.iter().sum::<u64>());
+        assert!(total >= 3 * 4_000 * BODY_BYTES as u64, "{stored:?}");
+        assert!(fullest * u64::from(NODES) <= total + total / 10, "{stored:?}");
+    });
+}
+
+#[test]
+fn small_bodies_avoid_a_node_that_is_down() {
+    let limits = CatalogLimits {
+        inline_max: ByteCount(100),
+        attached_max: ByteCount::kib(4),
+        bodies_max: 64,
+    };
+    let options = ClusterOptions { nodes: 6, partitions: 64, limits, ..ClusterOptions::default() };
+    with_options(options, 2, |harness| async move {
+        let (bucket, node) = (&*harness.bucket(Level::Strong).await, &*harness.node(1));
+        harness.crash(6);
+        harness.sleep(10).await;
+
+        for number in 0..50 {
+            put(node, bucket, &format!("{number}"), BODY_BYTES).await.unwrap();
+        }
+        harness.sleep(1).await;
+
+        let total: u64 = (1..=5).map(|number| stored_bytes(&harness, number)).sum();
+        assert!(total >= 3 * 50 * BODY_BYTES as u64, "only {total} bytes for three replicas");
+        for number in 0..50 {
+            let key = Key::new(format!("{number}")).unwrap();
+            assert_object_size(&harness.node(2), bucket, &key, BODY_BYTES).await;
+        }
+    });
+}
