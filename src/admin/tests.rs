@@ -360,10 +360,11 @@ async fn invalid_requests_are_rejected_with_a_reason() {
 
 #[tokio::test]
 async fn layout_routes_apply_the_matching_change() {
-    let wishes = r#"{"wishes":[{"add":{"node":"n4"}},{"set":{"node":"n1","capacity":"4TiB"}}]}"#;
+    let stage_body =
+        r#"{"wishes":[{"add":{"node":"n4"}},{"set":{"node":"n1","capacity":"4TiB"}}]}"#;
     for (path, body, expected) in [
-        ("/v1/layout/stage", wishes, "Add { node: \\\"n4\\\" }"),
-        ("/v1/layout/stage", wishes, "capacity: Some(ByteCount(4398046511104)), zone: None"),
+        ("/v1/layout/stage", stage_body, "Add { node: \\\"n4\\\" }"),
+        ("/v1/layout/stage", stage_body, "capacity: Some(ByteCount(4398046511104)), zone: None"),
         ("/v1/layout/commit", "{}", "force: false"),
         ("/v1/layout/commit", r#"{"force":true}"#, "force: true"),
         ("/v1/layout/clear", "", "Clear"),

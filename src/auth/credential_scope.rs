@@ -111,11 +111,11 @@ impl<'a> SignatureFields<'a> {
 /// Returns the region in the signature of `request`, or `None` if there is none. The value is
 /// untrusted until the signature has been verified.
 pub(crate) fn signed_region(request: &RequestParts) -> Option<&str> {
-    let claim = match request.header("authorization") {
+    let parsed = match request.header("authorization") {
         Some(value) => SignatureFields::from_header(value),
         None => SignatureFields::from_query(request),
     };
-    Some(claim.ok()?.scope.region)
+    Some(parsed.ok()?.scope.region)
 }
 
 fn split_signed(list: &str) -> Option<Vec<&str>> {
@@ -137,11 +137,11 @@ mod tests {
                  SignedHeaders=host;range,{gap}Signature=abc"
             );
 
-            let claim = SignatureFields::from_header(&header).unwrap();
+            let parsed = SignatureFields::from_header(&header).unwrap();
 
-            assert_eq!((claim.scope.access_key_id, claim.scope.region), ("AK", "us-east-1"));
-            assert_eq!(claim.scope.text, "20130524/us-east-1/s3/aws4_request");
-            assert_eq!((claim.signed, claim.signature), (vec!["host", "range"], "abc"));
+            assert_eq!((parsed.scope.access_key_id, parsed.scope.region), ("AK", "us-east-1"));
+            assert_eq!(parsed.scope.text, "20130524/us-east-1/s3/aws4_request");
+            assert_eq!((parsed.signed, parsed.signature), (vec!["host", "range"], "abc"));
         }
     }
 

@@ -224,8 +224,9 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let head = RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
-        authenticate(&head, 50, |_| Some(Arc::new(Key))).is_ok()
+        let parts =
+            RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
+        authenticate(&parts, 50, |_| Some(Arc::new(Key))).is_ok()
     }
 
     #[test]

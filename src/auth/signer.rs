@@ -77,13 +77,13 @@ impl Signer {
         let (mut parts, body) = request.into_parts();
         parts.headers.insert("x-amz-content-sha256", HeaderValue::from_static(UNSIGNED));
         parts.headers.insert("x-amz-date", value(&date)?);
-        let head = RequestParts::parse(parts.clone(), |_| None)?;
-        let names = head.headers.keys().map(http::HeaderName::as_str);
+        let request_parts = RequestParts::parse(parts.clone(), |_| None)?;
+        let names = request_parts.headers.keys().map(http::HeaderName::as_str);
         let mut signed: Vec<&str> = names.filter(|name| name.starts_with("x-amz-")).collect();
         signed.push("host");
         signed.sort_unstable();
         let scope = format!("{day}/{region}/s3/aws4_request");
-        let hash = canonical::hash(&head, (&signed, HeaderTransit::Unmodified), UNSIGNED);
+        let hash = canonical::hash(&request_parts, (&signed, HeaderTransit::Unmodified), UNSIGNED);
         let key = self.keys.key(&self.credentials, day, region);
         self.keys.insert(&self.credentials, day, region, &key);
         let authorization = format!(
@@ -118,8 +118,9 @@ impl Signer {
             lifetime.as_secs()
         );
         let request = Request::get(&unsigned).header(header::HOST, host).body(()).ok()?;
-        let head = RequestParts::parse(request.into_parts().0, |_| None).ok()?;
-        let hash = canonical::hash(&head, (&["host"], HeaderTransit::Unmodified), UNSIGNED);
+        let request_parts = RequestParts::parse(request.into_parts().0, |_| None).ok()?;
+        let hash =
+            canonical::hash(&request_parts, (&["host"], HeaderTransit::Unmodified), UNSIGNED);
         let key = self.keys.key(&self.credentials, day, region);
         let signature = key.sign(&canonical::string_to_sign(&date, &scope, &hash));
         Some(format!("{unsigned}&X-Amz-Signature={signature}"))
@@ -191,9 +192,9 @@ mod tests {
 
             let signed = signer.sign(request, NOW).unwrap();
 
-            let head = RequestParts::parse(signed.into_parts().0, |_| None).unwrap();
+            let request_parts = RequestParts::parse(signed.into_parts().0, |_| None).unwrap();
             let now = i64::try_from(NOW.0 / 1_000).unwrap();
-            assert!(authenticator.authenticate(&head, now, find).is_ok(), "{uri}");
+            assert!(authenticator.authenticate(&request_parts, now, find).is_ok(), "{uri}");
         }
     }
 }

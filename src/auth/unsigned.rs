@@ -60,8 +60,9 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let head = RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
-        unsigned_payload(&head).map_err(|error| error.code.text())
+        let parts =
+            RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
+        unsigned_payload(&parts).map_err(|error| error.code.text())
     }
 
     #[test]

@@ -126,14 +126,14 @@ impl BlobContext {
         &self,
         length: u64,
         routing: &[u8],
-        bytes: &BlobWriteParams,
+        params: &BlobWriteParams,
     ) -> ExtentRecord {
         ExtentRecord {
             length,
             routing: routing.to_vec(),
-            n: u8::try_from(bytes.n).unwrap_or(u8::MAX),
-            begun: bytes.begun,
-            origin: Some(Origin { writer: self.local_node(), object: bytes.object.clone() }),
+            n: u8::try_from(params.n).unwrap_or(u8::MAX),
+            begun: params.begun,
+            origin: Some(Origin { writer: self.local_node(), object: params.object.clone() }),
             hinted_for: None,
             coded: None,
             fragment: 0,

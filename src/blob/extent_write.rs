@@ -72,7 +72,7 @@ impl ExtentWrite {
     /// extent is replicated instead.
     pub(super) fn open(
         context: &Arc<BlobContext>,
-        bytes: &BlobWriteParams,
+        params: &BlobWriteParams,
         code: Option<Code>,
     ) -> Result<Self, BlobError> {
         let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
@@ -80,8 +80,8 @@ impl ExtentWrite {
             let placement = Placement::new(context, code.fragments(), Level::Strict)?;
             let zone_load = context.coordinator.layout()?.zone_load(placement.plan.partition, code);
             let quorums = (
-                fragment_write_quorum(code, bytes.level),
-                zone_safe_fragment_count(code, bytes, zone_load),
+                fragment_write_quorum(code, params.level),
+                zone_safe_fragment_count(code, params, zone_load),
             );
             let is_enough = placement.plan.owners.len() == code.fragments()
                 && code.fragments() - placement.down >= quorums.1;
@@ -95,7 +95,7 @@ impl ExtentWrite {
             match coded.transpose()?.flatten() {
                 Some(coded) => coded,
                 None => {
-                    let placement = Placement::new(context, bytes.n, bytes.level)?;
+                    let placement = Placement::new(context, params.n, params.level)?;
                     let needed = placement.plan.writes();
                     (placement, (needed, needed), None)
                 }
@@ -196,10 +196,10 @@ impl ExtentWrite {
         self.send_all(&piece_for).await
     }
 
-    pub(super) async fn send_seal(&mut self, bytes: &BlobWriteParams) -> Result<(), BlobError> {
+    pub(super) async fn send_seal(&mut self, params: &BlobWriteParams) -> Result<(), BlobError> {
         self.end_stripe().await?;
         let coded = self.encoder.as_ref().map(StripeEncoder::parameters);
-        let record = self.context.record(self.length, self.id.as_bytes(), bytes);
+        let record = self.context.record(self.length, self.id.as_bytes(), params);
         let record = ExtentRecord { coded, ..record };
         let mut seals = BTreeMap::new();
         let mut add = |hinted_for, fragment, chunks| {

@@ -32,13 +32,13 @@ impl FetchThrottle {
         Duration::from_millis(millis)
     }
 
-    /// Returns the pause after a fetch of `bytes` that lasted `took`. A slow fetch was competing
+    /// Returns the pause after a fetch of `bytes` that lasted `elapsed`. A slow fetch was competing
     /// with clients for disk, network or CPU, so the fetcher pauses for as long as the fetch was
     /// delayed.
-    pub(super) fn pause_after(self, bytes: ByteCount, took: Duration) -> Duration {
-        let waited = took.saturating_sub(UNCONTENDED_FETCH_TIME).min(PAUSE_MAX);
+    pub(super) fn pause_after(self, bytes: ByteCount, elapsed: Duration) -> Duration {
+        let waited = elapsed.saturating_sub(UNCONTENDED_FETCH_TIME).min(PAUSE_MAX);
         let for_clients = if self.has_clients { waited } else { Duration::ZERO };
-        self.min_duration(bytes).saturating_sub(took).max(for_clients)
+        self.min_duration(bytes).saturating_sub(elapsed).max(for_clients)
     }
 }
 
@@ -64,7 +64,7 @@ mod tests {
         let throttle = FetchThrottle { limit: None, has_clients: true };
 
         assert_eq!(
-            [10, 100, 420, 30_000].map(|took| pause(throttle, 64, took)),
+            [10, 100, 420, 30_000].map(|elapsed| pause(throttle, 64, elapsed)),
             [240, 150, 400, 1_000]
         );
         assert_eq!(pause(throttle, 0, 15), 0);

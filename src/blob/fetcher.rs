@@ -528,11 +528,11 @@ impl ExtentFetcher {
         result
     }
 
-    /// Returns how long background work should pause after a copy of `bytes` that lasted `took`.
+    /// Returns how long background work should pause after a copy of `bytes` that lasted `elapsed`.
     /// The limits are the same as for repair.
     #[must_use]
-    pub fn pause_after_copy(&self, bytes: ByteCount, took: Duration) -> Duration {
+    pub fn pause_after_copy(&self, bytes: ByteCount, elapsed: Duration) -> Duration {
         let has_clients = !self.context.coordinator.peers().are_idle();
-        FetchThrottle { limit: self.fetch_rate, has_clients }.pause_after(bytes, took)
+        FetchThrottle { limit: self.fetch_rate, has_clients }.pause_after(bytes, elapsed)
     }
 }

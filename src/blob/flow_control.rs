@@ -143,16 +143,16 @@ mod tests {
     /// Creates a download that may read `ahead` chunks ahead and whose client is waiting for the
     /// first chunk.
     fn waiting_download(ahead: u32) -> (ChunkSender, ChunkReceiver) {
-        let (outbox, mut client) =
+        let (chunk_sender, mut client) =
             download_channel(&ReadAhead::new(ahead), Arc::new(OsClock::new()), u64::MAX);
         assert!(client.next().now_or_never().is_none());
-        (outbox, client)
+        (chunk_sender, client)
     }
 
     #[tokio::test(start_paused = true)]
     async fn reader_grants_only_what_it_can_buffer() {
-        let (outbox, mut client) = waiting_download(9);
-        let sink = Sink::Client(&outbox);
+        let (chunk_sender, mut client) = waiting_download(9);
+        let sink = Sink::Client(&chunk_sender);
         let sent = SentMessages::default();
         assert_eq!(credit_limit(0, &(0..18), &sink).now_or_never(), Some(10));
         let credits = CreditSender::new(Box::new(sent.clone()), 10..18).now_or_never();
@@ -166,7 +166,7 @@ mod tests {
         };
 
         for next in 1..=10 {
-            outbox.send(Bytes::new()).await;
+            chunk_sender.send(Bytes::new()).await;
             assert_eq!(
                 can_continue(next),
                 next < 10,
@@ -189,9 +189,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reader_without_read_ahead_grants_one_chunk() {
-        let (outbox, _client) = waiting_download(0);
+        let (chunk_sender, _client) = waiting_download(0);
 
-        assert_eq!(credit_limit(3, &(3..18), &Sink::Client(&outbox)).now_or_never(), Some(4));
+        assert_eq!(credit_limit(3, &(3..18), &Sink::Client(&chunk_sender)).now_or_never(), Some(4));
     }
 
     #[test]

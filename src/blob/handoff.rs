@@ -25,12 +25,12 @@ use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 pub(super) type ReadErrorHandler<'a> = dyn Fn(ExtentId, u32, &StoreError) + Sync + 'a;
 
 /// The component that hands extents off from this node to their replicas.
-pub(super) struct ExtentPusher<'a> {
+pub(super) struct ExtentHandoff<'a> {
     context: &'a Arc<BlobContext>,
     on_read_error: &'a ReadErrorHandler<'a>,
 }
 
-impl<'a> ExtentPusher<'a> {
+impl<'a> ExtentHandoff<'a> {
     pub(super) fn new(
         context: &'a Arc<BlobContext>,
         on_read_error: &'a ReadErrorHandler<'a>,

@@ -107,12 +107,12 @@ impl Lane {
         let depth = if fragment == 0 { LANE_CHUNKS } else { FRAGMENT_CHUNKS };
         let (queue, pieces) = mpsc::channel(depth);
         let (outcome_sender, outcome) = oneshot::channel();
-        let lane = Arc::clone(context);
+        let task_context = Arc::clone(context);
         let task = async move {
-            let result = if node == lane.local_node() {
-                local_lane(&lane, extent, pieces).await
+            let result = if node == task_context.local_node() {
+                local_lane(&task_context, extent, pieces).await
             } else {
-                remote_lane(&lane, node, extent, pieces).await
+                remote_lane(&task_context, node, extent, pieces).await
             };
             // The send fails if the writer was dropped. The lane ends in either case.
             drop(outcome_sender.send(result));

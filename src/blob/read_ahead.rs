@@ -63,7 +63,7 @@ impl ReadAhead {
 
 /// One download's share of the read-ahead budget, in chunks.
 struct Loan {
-    from_budget: Arc<ReadAhead>,
+    budget: Arc<ReadAhead>,
     own: BudgetUsage,
 }
 
@@ -71,15 +71,13 @@ impl Loan {
     /// Resizes the loan toward `desired` chunks, limited by the free budget and a fair share, but
     /// never below `promised`. Returns the new size.
     fn renew(&mut self, promised: u32, desired: u32) -> u32 {
-        let mut all = self.from_budget.usage.lock();
+        let mut all = self.budget.usage.lock();
         let others = BudgetUsage {
             chunks: all.chunks - self.own.chunks,
             borrowers: all.borrowers - self.own.borrowers,
         };
-        let (free, share) = (
-            self.from_budget.chunks - others.chunks,
-            self.from_budget.chunks / (others.borrowers + 1),
-        );
+        let (free, share) =
+            (self.budget.chunks - others.chunks, self.budget.chunks / (others.borrowers + 1));
         let chunks = desired.min(free).min(share).max(promised);
         LENT_BYTES.add((i64::from(chunks) - i64::from(self.own.chunks)) * CHUNK_BYTES as i64);
         self.own = BudgetUsage { chunks, borrowers: u32::from(desired > 0) };
@@ -127,7 +125,7 @@ pub(super) struct ChunkSender(Arc<Download>);
 
 /// The client's end of a download.
 pub(super) struct ChunkReceiver {
-    download_channel: Arc<Download>,
+    download: Arc<Download>,
     bytes: u64,
     /// The time at which the client received its last chunk.
     last_delivery: Option<Monotonic>,
@@ -141,7 +139,7 @@ pub(super) fn download_channel(
     clock: Arc<dyn Clock>,
     bytes: u64,
 ) -> (ChunkSender, ChunkReceiver) {
-    let loan = Loan { from_budget: Arc::clone(budget), own: BudgetUsage::default() };
+    let loan = Loan { budget: Arc::clone(budget), own: BudgetUsage::default() };
     let state = DownloadState {
         ready: VecDeque::new(),
         credit: 0,
@@ -151,15 +149,10 @@ pub(super) fn download_channel(
         end: None,
     };
     let (state, to_reader, to_client) = (Mutex::new(state), Notify::new(), Notify::new());
-    let download_channel = Arc::new(Download { clock, state, to_reader, to_client });
+    let download = Arc::new(Download { clock, state, to_reader, to_client });
     (
-        ChunkSender(Arc::clone(&download_channel)),
-        ChunkReceiver {
-            download_channel,
-            bytes,
-            last_delivery: None,
-            chunk_interval: HORIZON / LOAN_MAX,
-        },
+        ChunkSender(Arc::clone(&download)),
+        ChunkReceiver { download, bytes, last_delivery: None, chunk_interval: HORIZON / LOAN_MAX },
     )
 }
 
@@ -242,25 +235,25 @@ impl ChunkReceiver {
     /// Returns the next chunk, or `None` after the last chunk or an error.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, BlobError>> {
         if let Some(last_delivery) = self.last_delivery.take() {
-            let elapsed = self.download_channel.clock.monotonic().since(last_delivery);
+            let elapsed = self.download.clock.monotonic().since(last_delivery);
             self.chunk_interval = (self.chunk_interval * (RATE_WINDOW_CHUNKS - 1))
                 .saturating_add(elapsed)
                 / RATE_WINDOW_CHUNKS;
         }
         loop {
             {
-                let mut state = self.download_channel.state.lock();
+                let mut state = self.download.state.lock();
                 self.grant_credit(&mut state);
                 if let Some(chunk) = state.ready.pop_front() {
                     state.delivered += chunk.len() as u64;
-                    self.last_delivery = Some(self.download_channel.clock.monotonic());
+                    self.last_delivery = Some(self.download.clock.monotonic());
                     return Some(Ok(chunk));
                 }
                 if let Some(end) = &mut state.end {
                     return std::mem::replace(end, Ok(())).err().map(Err);
                 }
             }
-            self.download_channel.to_client.notified().await;
+            self.download.to_client.notified().await;
         }
     }
 
@@ -275,7 +268,7 @@ impl ChunkReceiver {
         let more = 1 + state.loan.renew(promised.saturating_sub(1), desired) - promised;
         state.credit += more;
         state.is_client_waiting = state.ready.is_empty();
-        self.download_channel.to_reader.notify_one();
+        self.download.to_reader.notify_one();
     }
 }
 

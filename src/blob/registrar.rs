@@ -40,7 +40,7 @@ use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::fetch_queue::delete_local_extent;
-use super::handoff::ExtentPusher;
+use super::handoff::ExtentHandoff;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
@@ -298,7 +298,7 @@ impl ExtentRegistrar {
         let on_read_error = |extent: ExtentId, chunk: u32, error: &StoreError| {
             self.report_read_error(extent, chunk, error)
         };
-        ExtentPusher::new(&self.context, &on_read_error).push_extent(replica, row, record).await
+        ExtentHandoff::new(&self.context, &on_read_error).push_extent(replica, row, record).await
     }
 
     /// Reports that a read did not find an extent locally. If the extent has a live row on this

@@ -23,8 +23,8 @@ pub(super) async fn free_extent(
     extent: ExtentRef,
     (object, n): (&ObjectName, usize),
 ) -> Result<(), ReplicationError> {
-    let copies = u8::try_from(n).unwrap_or(u8::MAX);
-    let tombstone = ExtentRow::gone(extent.length, copies, Some(object.clone()));
+    let replication_factor = u8::try_from(n).unwrap_or(u8::MAX);
+    let tombstone = ExtentRow::gone(extent.length, replication_factor, Some(object.clone()));
     let record =
         encode_format(&tombstone).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
     let begun = context.coordinator.site().now();
@@ -33,21 +33,23 @@ pub(super) async fn free_extent(
     context.coordinator.write(row, write).await.map(drop)
 }
 
-/// Frees, in the background, extents that were written with the parameters `bytes` and were never
+/// Frees, in the background, extents that were written with the parameters `params` and were never
 /// referenced.
 pub(super) fn discard_extents(
     context: &Arc<BlobContext>,
     extents: Vec<ExtentRef>,
-    bytes: &BlobWriteParams,
+    params: &BlobWriteParams,
 ) {
     if extents.is_empty() {
         return;
     }
-    let (owned, bytes) = (Arc::clone(context), bytes.clone());
+    let (task_context, params) = (Arc::clone(context), params.clone());
     let work = async move {
         for extent in extents {
             let row = extent_row(Bytes::copy_from_slice(extent.id.as_bytes()), extent.id);
-            if let Err(error) = free_extent(&owned, &row, extent, (&bytes.object, bytes.n)).await {
+            if let Err(error) =
+                free_extent(&task_context, &row, extent, (&params.object, params.n)).await
+            {
                 // Garbage collection finds the extent as an orphan once the purge watermark passes
                 // it.
                 tracing::debug!(extent = %extent.id, %error, "failed to free an unreferenced extent");

@@ -171,8 +171,8 @@ impl Blobs {
 
     /// Starts writing a body of unknown length.
     #[must_use]
-    pub fn writer(&self, bytes: BlobWriteParams) -> BlobWriter {
-        BlobWriter::new(&self.inner.context, &self.inner.reader, bytes)
+    pub fn writer(&self, params: BlobWriteParams) -> BlobWriter {
+        BlobWriter::new(&self.inner.context, &self.inner.reader, params)
     }
 
     /// Writes a small body in one message to each replica, as an extent that is placed by its id.
@@ -181,11 +181,11 @@ impl Blobs {
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
     pub async fn put_small(
         &self,
-        bytes: BlobWriteParams,
+        params: BlobWriteParams,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
         let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::ExtentId, bytes, body).await
+        put_small_body(context, late_bodies, PlaceBy::ExtentId, params, body).await
     }
 
     /// Writes a small body to the replicas of its object record, as earlier releases did.
@@ -194,11 +194,11 @@ impl Blobs {
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
     pub async fn put_attached(
         &self,
-        bytes: BlobWriteParams,
+        params: BlobWriteParams,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
         let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::Object, bytes, body).await
+        put_small_body(context, late_bodies, PlaceBy::Object, params, body).await
     }
 
     /// Permanently marks an extent as deleted by writing a tombstone to `row`. `object` is the
@@ -215,10 +215,10 @@ impl Blobs {
         free_extent(&self.inner.context, row, extent, object).await
     }
 
-    /// Frees, in the background, extents that were written with the parameters `bytes` and were
+    /// Frees, in the background, extents that were written with the parameters `params` and were
     /// never referenced.
-    pub(crate) fn discard(&self, extents: Vec<ExtentRef>, bytes: &BlobWriteParams) {
-        discard_extents(&self.inner.context, extents, bytes);
+    pub(crate) fn discard(&self, extents: Vec<ExtentRef>, params: &BlobWriteParams) {
+        discard_extents(&self.inner.context, extents, params);
     }
 
     /// Returns the used percentage of the disks or of the node's capacity limit, whichever is higher.

@@ -39,7 +39,7 @@ struct SmallBody {
     id: ExtentId,
     /// The key that selects the partition of the extent.
     routing: Bytes,
-    bytes: BlobWriteParams,
+    params: BlobWriteParams,
     body: Bytes,
     checksums: Vec<Crc32c>,
 }
@@ -54,7 +54,7 @@ impl Payload for SmallBody {
         node: NodeId,
         hinted_for: Option<NodeId>,
     ) -> BoxFuture<'static, WriteResponse<LaneError>> {
-        let record = self.context.record(self.body.len() as u64, &self.routing, &self.bytes);
+        let record = self.context.record(self.body.len() as u64, &self.routing, &self.params);
         let record = encode_format(&ExtentRecord { hinted_for, ..record });
         let (context, extent, body) = (Arc::clone(&self.context), self.id, self.body.clone());
         let checksums = self.checksums.clone();
@@ -99,23 +99,23 @@ pub(super) async fn put_small_body(
     context: &Arc<BlobContext>,
     late_permits: &Arc<Semaphore>,
     place_by: PlaceBy,
-    bytes: BlobWriteParams,
+    params: BlobWriteParams,
     body: Bytes,
 ) -> Result<ExtentRef, BlobError> {
     let (id, routing, plan) = match place_by {
         PlaceBy::ExtentId => {
-            let Placement { id, plan, .. } = Placement::new(context, bytes.n, bytes.level)?;
+            let Placement { id, plan, .. } = Placement::new(context, params.n, params.level)?;
             (id, Bytes::copy_from_slice(id.as_bytes()), plan)
         }
         PlaceBy::Object => {
-            let plan = context.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
+            let plan = context.plan_at(&params.object.routing, params.n, params.level)?;
             let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
-            (id, bytes.object.routing.clone(), plan)
+            (id, params.object.routing.clone(), plan)
         }
     };
     let length = body.len() as u64;
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
-    let body = SmallBody { context: Arc::clone(context), id, routing, bytes, body, checksums };
+    let body = SmallBody { context: Arc::clone(context), id, routing, params, body, checksums };
     let mut write = Fanout::begin(&context.coordinator, &plan, body, FALLBACK_DELAY);
     if !is_planted(Mutation::HeadBeforeBytes) && !write.reached().await {
         let failure = write.refused();

@@ -46,10 +46,10 @@ pub struct BlobWriter {
     /// The reader that is used when an erasure-coded extent must be rewritten as a replicated
     /// extent.
     reader: BlobReader,
-    bytes: BlobWriteParams,
+    params: BlobWriteParams,
     pending: BytesMut,
     /// The first chunks of the next extent, buffered until it is known whether they fill a stripe.
-    first: Vec<Bytes>,
+    first_chunks: Vec<Bytes>,
     current: Option<ExtentWrite>,
     sealing: Vec<ExtentWrite>,
     written: Vec<ExtentRef>,
@@ -61,14 +61,14 @@ impl BlobWriter {
     pub(super) fn new(
         context: &Arc<BlobContext>,
         reader: &BlobReader,
-        bytes: BlobWriteParams,
+        params: BlobWriteParams,
     ) -> Self {
         Self {
             context: Arc::clone(context),
             reader: reader.clone(),
-            bytes,
+            params,
             pending: BytesMut::new(),
-            first: Vec::new(),
+            first_chunks: Vec::new(),
             current: None,
             sealing: Vec::new(),
             written: Vec::new(),
@@ -112,7 +112,7 @@ impl BlobWriter {
             let coded = self.written[at];
             let copy = Box::pin(self.copy_to_replicas(coded)).await?;
             self.written[at] = copy;
-            discard_extents(&self.context, vec![coded], &self.bytes);
+            discard_extents(&self.context, vec![coded], &self.params);
         }
         Ok(std::mem::take(&mut self.written))
     }
@@ -127,9 +127,9 @@ impl BlobWriter {
 
     /// Copies the bytes of `extent` into a new, replicated extent.
     async fn copy_to_replicas(&mut self, extent: ExtentRef) -> Result<ExtentRef, BlobError> {
-        let bytes = BlobWriteParams { code: None, ..self.bytes.clone() };
-        let mut writer = Self::new(&self.context, &self.reader, bytes);
-        let mut pieces = self.reader.read(&[extent], self.bytes.n, 0..extent.length);
+        let params = BlobWriteParams { code: None, ..self.params.clone() };
+        let mut writer = Self::new(&self.context, &self.reader, params);
+        let mut pieces = self.reader.read(&[extent], self.params.n, 0..extent.length);
         while let Some(piece) = pieces.next().await {
             writer.push(piece?).await?;
         }
@@ -155,7 +155,7 @@ impl BlobWriter {
             let chunk = std::mem::take(&mut self.pending).freeze();
             self.push_chunk(chunk).await?;
         }
-        if !self.first.is_empty() {
+        if !self.first_chunks.is_empty() {
             self.begin_extent().await?;
         }
         self.seal_current().await?;
@@ -173,8 +173,8 @@ impl BlobWriter {
         if let Some(write) = &mut self.current {
             return write.send_chunk(chunk).await;
         }
-        self.first.push(chunk);
-        if StripeEncoder::has_enough_chunks(&self.bytes, self.first.len()) {
+        self.first_chunks.push(chunk);
+        if StripeEncoder::has_enough_chunks(&self.params, self.first_chunks.len()) {
             self.begin_extent().await?;
         }
         Ok(())
@@ -182,11 +182,13 @@ impl BlobWriter {
 
     /// Starts an extent with the buffered chunks.
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
-        let first = std::mem::take(&mut self.first);
-        let code =
-            self.bytes.code.filter(|_| StripeEncoder::has_enough_chunks(&self.bytes, first.len()));
-        let write = self.current.insert(ExtentWrite::open(&self.context, &self.bytes, code)?);
-        for chunk in first {
+        let first_chunks = std::mem::take(&mut self.first_chunks);
+        let code = self
+            .params
+            .code
+            .filter(|_| StripeEncoder::has_enough_chunks(&self.params, first_chunks.len()));
+        let write = self.current.insert(ExtentWrite::open(&self.context, &self.params, code)?);
+        for chunk in first_chunks {
             write.send_chunk(chunk).await?;
         }
         Ok(())
@@ -196,7 +198,7 @@ impl BlobWriter {
         let Some(mut write) = self.current.take() else {
             return Ok(());
         };
-        write.send_seal(&self.bytes).await?;
+        write.send_seal(&self.params).await?;
         self.sealing.push(write);
         if self.sealing.len() > SEALING_MAX {
             self.await_oldest().await?;
@@ -211,6 +213,6 @@ impl Drop for BlobWriter {
         let sealing = self.sealing.iter();
         let sealing = sealing.map(ExtentWrite::extent);
         let unreferenced: Vec<ExtentRef> = self.written.iter().copied().chain(sealing).collect();
-        discard_extents(&self.context, unreferenced, &self.bytes);
+        discard_extents(&self.context, unreferenced, &self.params);
     }
 }

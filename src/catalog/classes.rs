@@ -52,8 +52,8 @@ pub struct ClassSettings(pub BTreeMap<StorageClass, RedundancyScheme>);
 
 impl fmt::Display for ClassSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let agreed = self.0.iter().map(|(class, scheme)| format!("{class}={scheme}"));
-        f.write_str(&agreed.collect::<Vec<_>>().join(" "))
+        let entries = self.0.iter().map(|(class, scheme)| format!("{class}={scheme}"));
+        f.write_str(&entries.collect::<Vec<_>>().join(" "))
     }
 }
 
@@ -62,10 +62,10 @@ impl ClassSettings {
     /// so they count as a disagreement.
     fn from_peer(peer: &PeerState) -> Self {
         let text = peer.facts.get(facts::CLASSES).map_or("", String::as_str);
-        let agreed = text.split_whitespace().filter_map(|one| one.split_once('='));
-        let agreed =
-            agreed.filter_map(|(class, scheme)| class.parse().ok().zip(scheme.parse().ok()));
-        Self(agreed.collect())
+        let entries = text.split_whitespace().filter_map(|one| one.split_once('='));
+        let entries =
+            entries.filter_map(|(class, scheme)| class.parse().ok().zip(scheme.parse().ok()));
+        Self(entries.collect())
     }
 }
 
@@ -79,12 +79,12 @@ pub(super) struct Agreement {
 impl Agreement {
     fn of(members: &[ClassSettings]) -> Self {
         let mut agreement = Self::default();
-        let named: BTreeSet<StorageClass> =
+        let configured: BTreeSet<StorageClass> =
             members.iter().flat_map(|member| member.0.keys().copied()).collect();
-        for class in named {
-            let mut agreed = members.iter().map(|member| member.0.get(&class));
-            let first = agreed.next().flatten();
-            match first.filter(|first| agreed.all(|other| other == Some(first))) {
+        for class in configured {
+            let mut schemes = members.iter().map(|member| member.0.get(&class));
+            let first = schemes.next().flatten();
+            match first.filter(|first| schemes.all(|other| other == Some(first))) {
                 Some(scheme) => drop(agreement.agreed.0.insert(class, *scheme)),
                 None => drop(agreement.disputed.insert(class)),
             }

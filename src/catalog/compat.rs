@@ -66,9 +66,9 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        asked: CompletionRequest,
+        request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
-        self.uploads().complete(bucket, key, upload, asked).await
+        self.uploads().complete(bucket, key, upload, request).await
     }
 
     #[doc(hidden)]

@@ -152,7 +152,7 @@ mod tests {
         let stamp =
             Stamp { time: HybridTime::from_millis(7_900), node: NodeId::from_bytes([1; 16]) };
         let body = BodyLocation::Inline { crc: Crc32c::of(b""), length: 0 };
-        let live = StoredObject {
+        let object = StoredObject {
             size: 5,
             etag: etag.into(),
             headers: vec![],
@@ -169,7 +169,7 @@ mod tests {
         };
         let version = Version { stamp, ..Version::unminted() };
         let bucket = BucketId::from_bytes([1; 16]);
-        ObjectRow { version, object: Some(live), ..ObjectRow::tombstone(bucket, 1) }
+        ObjectRow { version, object: Some(object), ..ObjectRow::tombstone(bucket, 1) }
     }
 
     fn outcome_of(condition: &WriteCondition, current: Option<&ObjectRow>) -> &'static str {

@@ -218,8 +218,14 @@ impl BodyKey {
 impl Encryption {
     /// Returns sample metadata for a single-part object.
     pub(super) fn sample() -> Self {
-        let (kept_by, wrapped) =
+        let (master_key, wrapped) =
             (MasterKeyRef::Cluster { generation: 1 }, Bytes::from_static(b"wrapped"));
-        Self { kept_by, wrapped, salts: vec![Salt::new([7; 16])], kms: None, data_key: None }
+        Self {
+            kept_by: master_key,
+            wrapped,
+            salts: vec![Salt::new([7; 16])],
+            kms: None,
+            data_key: None,
+        }
     }
 }

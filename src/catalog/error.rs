@@ -256,8 +256,8 @@ impl From<EncodeError> for CatalogError {
 }
 
 impl From<LevelNotAllowed> for CatalogError {
-    fn from(refused: LevelNotAllowed) -> Self {
-        Self::Refused { reason: refused.to_string() }
+    fn from(error: LevelNotAllowed) -> Self {
+        Self::Refused { reason: error.to_string() }
     }
 }
 

@@ -115,7 +115,7 @@ impl KmsKeyCache {
         drop(self.kms.set(kms));
     }
 
-    fn key_manager(&self) -> Result<&Arc<dyn KeyManagementService>, KmsError> {
+    fn configured_kms(&self) -> Result<&Arc<dyn KeyManagementService>, KmsError> {
         self.kms.get().ok_or(KmsError::NoSuchKey)
     }
 
@@ -179,7 +179,7 @@ impl KmsClient<'_> {
         let mut secret = [0; 32];
         secret[..16].copy_from_slice(&entropy.next_id());
         secret[16..].copy_from_slice(&entropy.next_id());
-        let encrypted = self.kms_keys.key_manager()?.encrypt(name, &secret).await?;
+        let encrypted = self.kms_keys.configured_kms()?.encrypt(name, &secret).await?;
         Ok(IntermediateKey { secret, encrypted, expires: self.monotonic_now() + KEY_USABLE_TIME })
     }
 
@@ -220,7 +220,7 @@ impl KmsClient<'_> {
         if let Some(cached) = cached.as_ref().filter(|key| key.is_fresh(self.monotonic_now())) {
             return Ok(cached.wrapping_key());
         }
-        let kms = self.kms_keys.key_manager().map_err(|error| error.for_key(name))?;
+        let kms = self.kms_keys.configured_kms().map_err(|error| error.for_key(name))?;
         let key = match kms.decrypt(name, encrypted).await {
             Ok(secret) => IntermediateKey {
                 secret: secret.try_into().map_err(|_| EncryptionError::OtherKey)?,

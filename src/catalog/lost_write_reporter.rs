@@ -97,7 +97,7 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         let Some(conflict_row) = ConflictRow::of(&key) else { return Ok(true) };
         let bucket =
-            bucket_of(&conflict_row.row.routing).and_then(|id| self.directory.bucket_by_id(id));
+            bucket_of(&conflict_row.row.routing).and_then(|id| self.registry.bucket_by_id(id));
         let Some(bucket) = bucket else { return Ok(true) };
         let layout = self.coordinator.layout()?;
         let replica_set = ReplicaSet::of(&layout, conflict_row.partition);

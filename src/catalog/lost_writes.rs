@@ -146,18 +146,18 @@ pub(super) struct UnreportedWrite {
 /// One node's lists of lost writes.
 pub(super) struct LostWrites {
     pub(super) rows: Rows,
-    site: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     registry: Arc<RegistryCache>,
 }
 
 impl LostWrites {
     pub(super) fn new(
         rows: Rows,
-        site: Arc<NodeContext>,
+        context: Arc<NodeContext>,
         registry: Arc<RegistryCache>,
     ) -> Arc<Self> {
         LazyLock::force(&LOST_WRITES);
-        Arc::new(Self { rows, site, registry })
+        Arc::new(Self { rows, context, registry })
     }
 
     /// Records the losing write if `change` merges two concurrent writes.
@@ -197,7 +197,7 @@ impl LostWrites {
             etag: loser.object.as_ref().map(|object| object.etag.clone()),
             lost_to: winner.version().stamp,
             by: Some(winner.version.dot),
-            noted: self.site.clock.wall(),
+            noted: self.context.clock.wall(),
         };
         let key = conflict_row.key(lost.dot);
         if self.rows.newest(Family::Conflicts, &key)?.is_some() {
@@ -247,7 +247,7 @@ impl LostWrites {
     ) -> Result<(), ReplicationError> {
         let mut listed = self.listed(conflict_row)?;
         listed.sort_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
-        let now = self.site.clock.wall();
+        let now = self.context.clock.wall();
         for (at, (key, lost)) in listed.iter().enumerate() {
             if at + 1 >= PER_KEY_MAX || lost.is_expired(now) {
                 batch.delete(Family::Conflicts, key.clone());
@@ -284,8 +284,8 @@ impl LostWrites {
     /// Stores an entry that another replica reported, and counts it if it is new.
     pub(super) async fn accept_report(&self, key: Bytes, lost: Bytes) -> Result<(), CatalogError> {
         let conflict_row = ConflictRow::of(&key).ok_or_else(decode_error)?;
-        let noted = decode_format::<LostWrite>(&lost).map_err(|_| decode_error())?;
-        if conflict_row.key(noted.dot) != key {
+        let lost_write = decode_format::<LostWrite>(&lost).map_err(|_| decode_error())?;
+        if conflict_row.key(lost_write.dot) != key {
             return Err(decode_error());
         }
         // Hold the lock of the object's row, like every other change to its list.
@@ -320,7 +320,7 @@ impl LostWrites {
 
     /// Returns the keys of one batch of expired entries, starting at `start`.
     async fn expired_keys(&self, start: Vec<u8>) -> Result<Vec<Bytes>, StoreError> {
-        let now = self.site.clock.wall();
+        let now = self.context.clock.wall();
         let range = KeyRange { start, end: None };
         self.rows
             .scan_with(move |meta| {
@@ -341,8 +341,8 @@ impl LostWrites {
         &self,
         start: Vec<u8>,
     ) -> Result<Vec<UnreportedWrite>, StoreError> {
-        let settled = u64::try_from(REPORT_DELAY.as_millis()).unwrap_or(u64::MAX);
-        let until = UnixMillis(self.site.clock.wall().0.saturating_sub(settled));
+        let delay_millis = u64::try_from(REPORT_DELAY.as_millis()).unwrap_or(u64::MAX);
+        let until = UnixMillis(self.context.clock.wall().0.saturating_sub(delay_millis));
         let range = KeyRange { start, end: Some(unreported_key(until, &[])) };
         self.rows
             .scan_with(move |meta| {
@@ -402,18 +402,19 @@ mod tests {
         let tasks = Arc::new(TokioTasks::current());
         let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
-        let seams = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
-        let site = NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
-        LostWrites::new(rows, site, RegistryCache::new(SecretBox::new(b"secret").unwrap()))
+        let environment = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
+        let context =
+            NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), environment);
+        LostWrites::new(rows, context, RegistryCache::new(SecretBox::new(b"secret").unwrap()))
     }
 
     /// Records unreported lost writes for a row. `minutes` gives the age of each.
-    async fn list(
+    async fn record_lost_writes(
         conflicts: &LostWrites,
         conflict_row: &ConflictRow,
         minutes: impl Iterator<Item = u64>,
     ) {
-        let (node, now) = (NodeId::from_bytes([1; 16]), conflicts.site.clock.wall());
+        let (node, now) = (NodeId::from_bytes([1; 16]), conflicts.context.clock.wall());
         let stamp = Stamp { time: HybridTime(1), node };
         let mut batch = Batch::new();
         for (counter, minutes) in (1..).zip(minutes) {
@@ -439,7 +440,7 @@ mod tests {
         let conflicts = conflicts(directory.path());
         let conflict_row = conflict_row(vec![9; 18], b"key".to_vec());
         let days = [1_u64, 29].into_iter().chain(std::iter::repeat_n(31, BATCH_ROWS + 1));
-        list(&conflicts, &conflict_row, days.map(|days| days * 24 * 60)).await;
+        record_lost_writes(&conflicts, &conflict_row, days.map(|days| days * 24 * 60)).await;
 
         conflicts.sweep().await.unwrap();
 
@@ -452,7 +453,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let conflicts = conflicts(directory.path());
         let conflict_row = conflict_row(vec![9; 18], b"key".to_vec());
-        list(&conflicts, &conflict_row, std::iter::repeat_n(5, BATCH_ROWS).chain([1])).await;
+        record_lost_writes(
+            &conflicts,
+            &conflict_row,
+            std::iter::repeat_n(5, BATCH_ROWS).chain([1]),
+        )
+        .await;
 
         let first = conflicts.unreported(vec![UNREPORTED_PREFIX]).await.unwrap();
         let rest = conflicts.unreported(after(&first[BATCH_ROWS - 1].key)).await.unwrap();

@@ -30,16 +30,16 @@ impl Catalog {
         requested: &NewEncryption,
     ) -> Result<Encryption, CatalogError> {
         require_encryption_support(&self.coordinator)?;
-        let (kept_by, secret) = match requested {
+        let (master_key_ref, secret) = match requested {
             NewEncryption::Client(secret) => (MasterKeyRef::Client, secret.clone()),
             NewEncryption::Cluster => {
-                let NamedKey { generation, secret, .. } = self.directory.usual_key().await?;
+                let NamedKey { generation, secret, .. } = self.registry.usual_key().await?;
                 (MasterKeyRef::Cluster { generation }, secret)
             }
             NewEncryption::Named(name) => {
                 let data_key = match name {
-                    None => Some(self.directory.usual_key().await?),
-                    Some(name) => self.directory.newest_key(name),
+                    None => Some(self.registry.usual_key().await?),
+                    Some(name) => self.registry.newest_key(name),
                 };
                 match (data_key, name) {
                     (Some(NamedKey { name, generation, secret, .. }), _) => {
@@ -60,7 +60,13 @@ impl Catalog {
         random[SALT_BYTES..].copy_from_slice(&entropy.next_id());
         let (data_key, salt) = (ObjectKey::new(random), Salt::new(entropy.next_id()));
         let wrapped = secret.wrap_key(&data_key, &associated_data(bucket, key), salt)?.into();
-        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, data_key: Some(data_key) })
+        Ok(Encryption {
+            kept_by: master_key_ref,
+            wrapped,
+            salts: Vec::new(),
+            kms: None,
+            data_key: Some(data_key),
+        })
     }
 
     /// Derives an SSE-S3 data key from `seed` and the cluster key `master_key`, so that several gateways
@@ -76,8 +82,14 @@ impl Catalog {
         let data_key = master_key.secret.derive_key(seed, &associated_data)?;
         let salt = Salt::new(self.coordinator.site().entropy.next_id());
         let wrapped = master_key.secret.wrap_key(&data_key, &associated_data, salt)?.into();
-        let kept_by = MasterKeyRef::Cluster { generation: master_key.generation };
-        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, data_key: None })
+        let master_key_ref = MasterKeyRef::Cluster { generation: master_key.generation };
+        Ok(Encryption {
+            kept_by: master_key_ref,
+            wrapped,
+            salts: Vec::new(),
+            kms: None,
+            data_key: None,
+        })
     }
 
     /// Rewraps an object's data key under the current generation of its master key. Returns whether
@@ -88,7 +100,7 @@ impl Catalog {
         key: &Key,
         encryption: &mut Encryption,
     ) -> Result<bool, CatalogError> {
-        let Some((kept_by, secret)) = self.successor_key(&encryption.kept_by).await? else {
+        let Some((master_key_ref, secret)) = self.successor_key(&encryption.kept_by).await? else {
             return Ok(false);
         };
         let mut unwrapped = Some(Box::new(encryption.clone()));
@@ -100,7 +112,7 @@ impl Catalog {
         let salt = Salt::of_wrapped(&encryption.wrapped)?;
         encryption.wrapped =
             secret.wrap_key(&data_key, &associated_data(bucket, key), salt)?.into();
-        encryption.kept_by = kept_by;
+        encryption.kept_by = master_key_ref;
         Ok(true)
     }
 
@@ -120,8 +132,8 @@ impl Catalog {
                 intermediate.wrapping_key()
             }
             MasterKeyRef::Cluster { generation } | MasterKeyRef::Named { generation, .. } => {
-                let Some(newest) = self.directory.newest_key(&used.name) else {
-                    return Err(missing_key(&self.directory, used).into());
+                let Some(newest) = self.registry.newest_key(&used.name) else {
+                    return Err(missing_key(&self.registry, used).into());
                 };
                 *generation = newest.generation;
                 newest.secret
@@ -166,7 +178,7 @@ impl Catalog {
         };
         let named = |name: &KeyName, generation| match customer_key {
             Some(_) => Err(EncryptionError::NoClientsKey.into()),
-            None => cluster_key(&self.directory, name, generation),
+            None => cluster_key(&self.registry, name, generation),
         };
         let secret = match &encryption.kept_by {
             MasterKeyRef::Client => {
@@ -201,26 +213,26 @@ impl Catalog {
             Some(MasterKeyRef::Named { name, generation }) => (name.clone(), *generation),
             _ => return Ok(()),
         };
-        cluster_key(&self.directory, &name, generation).map(drop)
+        cluster_key(&self.registry, &name, generation).map(drop)
     }
 }
 
 /// Returns the secret of one generation of a cluster key.
 pub(super) fn cluster_key(
-    directory: &Registry,
+    registry: &Registry,
     name: &KeyName,
     generation: u32,
 ) -> Result<WrappingKey, CatalogError> {
-    match directory.named_key(name, generation) {
+    match registry.named_key(name, generation) {
         Some(key) => Ok(key.secret),
         None => {
-            Err(missing_key(directory, KeyGeneration::of_cluster(name.clone(), generation)).into())
+            Err(missing_key(registry, KeyGeneration::of_cluster(name.clone(), generation)).into())
         }
     }
 }
 
-fn missing_key(directory: &Registry, key: KeyGeneration) -> EncryptionError {
-    match directory.is_key_retired(&key.name, key.generation) {
+fn missing_key(registry: &Registry, key: KeyGeneration) -> EncryptionError {
+    match registry.is_key_retired(&key.name, key.generation) {
         true => EncryptionError::Retired(key),
         false => EncryptionError::NotLoaded(key),
     }

@@ -35,7 +35,7 @@ impl PutReceipt {
         let row = decode_format::<ObjectRow>(&written.record)?;
         let version = row.version_state.as_ref().map(VersionState::id);
         let empty = || ObjectRecord { version, ..ObjectRecord::of_deleted(key, &row.version) };
-        Ok(Self { head: row.head(key).unwrap_or_else(empty), served: written.served })
+        Ok(Self { head: row.to_record(key).unwrap_or_else(empty), served: written.served })
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) struct RecordUpdate {
     /// The time at which the object was written, if that is earlier than this write.
     pub(super) written: Option<HybridTime>,
     /// The versioning state, in a versioned bucket.
-    pub(super) lineup: Option<VersionState>,
+    pub(super) version_state: Option<VersionState>,
 }
 
 /// A function that computes a new object record from the current record and its inline data, or
@@ -91,9 +91,9 @@ impl Catalog {
             keeps_base: bucket.is_versioned(),
         };
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
-            let RecordUpdate { object, inline, written, lineup } = update(current, inline)?;
+            let RecordUpdate { object, inline, written, version_state } = update(current, inline)?;
             Ok(NewRow {
-                record: ObjectRow { object, written, version_state: lineup, ..empty.clone() },
+                record: ObjectRow { object, written, version_state, ..empty.clone() },
                 inline,
             })
         };

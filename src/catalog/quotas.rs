@@ -59,7 +59,7 @@ impl Catalog {
         amount_needed: StorageAmount,
     ) -> Result<QuotaReservation, CatalogError> {
         let clock = Arc::clone(&self.coordinator.site().clock);
-        let mut reserve_quota =
+        let mut reservation =
             QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
         let quota = bucket.settings.quota;
         if !quota.is_none() {
@@ -67,16 +67,16 @@ impl Catalog {
             let ledger = self
                 .reserve_in_ledger(QuotaScope::Bucket(bucket.id), quota, (name, amount_needed))
                 .await?;
-            reserve_quota.ledgers.push(ledger);
+            reservation.ledgers.push(ledger);
         }
-        if let Some((name, quota)) = self.directory.quota_of(&bucket.owner) {
+        if let Some((name, quota)) = self.registry.quota_of(&bucket.owner) {
             let (name, scope) =
                 (format!("all buckets of {name}"), QuotaScope::Owner(bucket.owner.clone()));
-            reserve_quota
+            reservation
                 .ledgers
                 .push(self.reserve_in_ledger(scope, quota, (name, amount_needed)).await?);
         }
-        Ok(reserve_quota)
+        Ok(reservation)
     }
 
     async fn reserve_in_ledger(
@@ -86,7 +86,7 @@ impl Catalog {
         (name, amount_needed): (String, StorageAmount),
     ) -> Result<Arc<QuotaLedger>, CatalogError> {
         let ledger = Arc::clone(self.quotas.0.lock().entry(scope.clone()).or_default());
-        let reserve_quota = || {
+        let try_reserve = || {
             let mut estimate = ledger.estimate.lock();
             let fits = quota.allows(estimate.amount() + amount_needed);
             if fits {
@@ -106,14 +106,14 @@ impl Catalog {
             }
             Some(_) => {}
         }
-        if reserve_quota() {
+        if try_reserve() {
             return Ok(ledger);
         }
         // Recount before rejecting, because objects may have been deleted.
         let queried_at = ledger.estimate.lock().queried_at.unwrap_or(arrived);
         clock.sleep_until(queried_at + RECOUNT_DELAY).await;
         self.recount(&scope, &ledger, (clock.monotonic(), Duration::ZERO)).await;
-        if reserve_quota() {
+        if try_reserve() {
             return Ok(ledger);
         }
         probe::sometimes("a quota rejects a write");
@@ -135,9 +135,9 @@ impl Catalog {
         }
         let queried_at = self.coordinator.site().clock.monotonic();
         let buckets = match scope {
-            QuotaScope::Bucket(id) => self.directory.bucket_by_id(*id).into_iter().collect(),
+            QuotaScope::Bucket(id) => self.registry.bucket_by_id(*id).into_iter().collect(),
             QuotaScope::Owner(owner) => {
-                let mut buckets = self.directory.buckets();
+                let mut buckets = self.registry.buckets();
                 buckets.retain(|bucket| bucket.owner == *owner);
                 buckets
             }

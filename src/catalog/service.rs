@@ -76,7 +76,7 @@ impl BodyLimiter {
 #[derive(Clone)]
 pub struct Catalog {
     pub(super) coordinator: Coordinator,
-    pub(super) directory: Registry,
+    pub(super) registry: Registry,
     pub(super) blobs: Blobs,
     pub(super) limits: CatalogLimits,
     pub(super) bodies: Arc<BodyLimiter>,
@@ -169,7 +169,7 @@ impl Catalog {
         match self.coordinator.write(row, write(bucket)?).await {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
-                let fresh = self.directory.refresh_bucket(bucket).await?;
+                let fresh = self.registry.refresh_bucket(bucket).await?;
                 if row.table == TableId::Objects && fresh.versioning != bucket.versioning {
                     return Err(CatalogError::BucketChanging);
                 }
@@ -202,9 +202,9 @@ impl Catalog {
 
     /// Sleeps for a short random time, so that competing requests can finish.
     pub(super) async fn back_off(&self) {
-        let site = self.coordinator.site();
-        let pause = Duration::from_millis(1 + site.entropy.below(BACKOFF_MILLIS_MAX));
-        site.clock.sleep(pause).await;
+        let context = self.coordinator.site();
+        let pause = Duration::from_millis(1 + context.entropy.below(BACKOFF_MILLIS_MAX));
+        context.clock.sleep(pause).await;
     }
 
     /// Returns the maximum number of request bodies in flight, counting both objects and values.
@@ -242,7 +242,7 @@ impl Catalog {
     /// Returns the registry of buckets and credentials.
     #[must_use]
     pub const fn directory(&self) -> &Registry {
-        &self.directory
+        &self.registry
     }
 
     /// Returns the extent store.

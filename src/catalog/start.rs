@@ -53,22 +53,29 @@ impl Catalog {
     /// workers are started.
     #[must_use]
     pub fn new(parts: CatalogParts) -> Self {
-        let CatalogParts { coordinator, directory, blobs, heads, classes, limits } = parts;
-        heads.backlog.small_body_max.get_or_init(|| limits.attached_max);
+        let CatalogParts {
+            coordinator,
+            directory: registry,
+            blobs,
+            heads: write_hook,
+            classes,
+            limits,
+        } = parts;
+        write_hook.backlog.small_body_max.get_or_init(|| limits.attached_max);
         Self {
             coordinator,
-            directory,
+            registry,
             blobs,
             limits,
             bodies: Arc::new(BodyLimiter::new(limits.bodies_max)),
-            lost_writes: Arc::clone(&heads.lost_writes),
+            lost_writes: Arc::clone(&write_hook.lost_writes),
             key_locks: Arc::default(),
             classes: Arc::new(classes),
-            backlog: Arc::clone(&heads.backlog),
+            backlog: Arc::clone(&write_hook.backlog),
             usage_cache: Arc::default(),
             quotas: Arc::default(),
             kms_keys: Arc::default(),
-            key_fences: Arc::clone(&heads.key_fences),
+            key_fences: Arc::clone(&write_hook.key_fences),
         }
     }
 
@@ -98,7 +105,7 @@ impl Catalog {
                 .map_err(|error| HandlerError::Failed(error.to_string()));
         }
         let Ok(catalog_request) = decode_message::<CatalogRequest>(&request.body) else {
-            return self.directory.serve(request).await;
+            return self.registry.serve(request).await;
         };
         let response = match catalog_request {
             CatalogRequest::PurgeFloor { partition } => {

@@ -19,7 +19,7 @@ use super::rows::{ObjectRow, UploadKind, UploadRow};
 /// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
 /// writes, and rejects new references to a key generation that is being retired.
 pub struct CatalogWriteHook {
-    site: Arc<NodeContext>,
+    context: Arc<NodeContext>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<ReencodeBacklog>,
@@ -29,9 +29,9 @@ impl CatalogWriteHook {
     /// Creates the hook for the local store `rows`. `local` supplies the consistency level of each
     /// bucket.
     #[must_use]
-    pub fn new(rows: Rows, site: Arc<NodeContext>, local: Arc<RegistryCache>) -> Arc<Self> {
-        let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
-        Arc::new(Self { site, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
+    pub fn new(rows: Rows, context: Arc<NodeContext>, local: Arc<RegistryCache>) -> Arc<Self> {
+        let lost_writes = LostWrites::new(rows, Arc::clone(&context), local);
+        Arc::new(Self { context, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
     }
 
     /// Returns this hook for each table to which it applies.
@@ -51,11 +51,11 @@ impl WriteHook for CatalogWriteHook {
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<DataPresence, ReplicationError> {
-        check_key_fences(&self.key_fences.fenced_keys(|| self.site.clock.monotonic()), change)?;
+        check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
             return Ok(DataPresence::All);
         }
-        queue_garbage(change, self.site.date(), batch)?;
+        queue_garbage(change, self.context.date(), batch)?;
         if change.row.table == TableId::Objects {
             let incoming = decode_format::<ObjectRow>(change.incoming)?;
             if let Some(object) = &incoming.object {
@@ -97,10 +97,10 @@ mod tests {
         let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
         let environment =
             (Arc::new(OsClock::new()) as _, Arc::new(OsEntropy::new()) as _, tasks as _);
-        let site =
+        let context =
             NodeContext::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), environment);
         let local = RegistryCache::new(SecretBox::new(b"secret").unwrap());
-        let write_hook = CatalogWriteHook::new(rows, Arc::clone(&site), local);
+        let write_hook = CatalogWriteHook::new(rows, Arc::clone(&context), local);
         let value = KvValue::encrypted(Bytes::from_static(b"ciphertext"), 1);
         let record = RegisterRow::from_request((BucketId::from_bytes([1; 16]), 1), Some(value));
         let after = &encode_format(&record).unwrap()[..];
@@ -112,7 +112,7 @@ mod tests {
         let (id, key) =
             (OperationId::from_bytes([1; 16]), KeyGeneration::of_cluster(KeyName::usual(), 1));
 
-        write_hook.key_fences.set_fence(id, key, site.clock.monotonic());
+        write_hook.key_fences.set_fence(id, key, context.clock.monotonic());
         assert!(!is_accepted());
         write_hook.key_fences.lift_fence(id);
         assert!(is_accepted());

@@ -10,7 +10,7 @@ use crate::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;
-use super::key::rights;
+use super::key::format_rights;
 use super::report::Report;
 use super::table::{Table, format_time};
 
@@ -221,7 +221,7 @@ pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
     let grants = bucket.grants.iter().map(|grant| {
         let name = grant.name.as_deref().unwrap_or("a deleted credential");
         let key = grant.access_key_id.as_deref().unwrap_or("-");
-        format!("  {:<13} {} to {name} ({key})\n", "Granted", rights(&grant.rights))
+        format!("  {:<13} {} to {name} ({key})\n", "Granted", format_rights(&grant.rights))
     });
     let grants: String = grants.collect();
     let is_unused =

@@ -125,13 +125,13 @@ impl AdminClient {
     }
 
     async fn send(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<HttpResponse> {
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: method.clone(),
             target: path.to_owned(),
             headers: vec![("content-type", "application/json".to_owned())],
             body: body.into(),
         };
-        self.client.ask(&self.endpoint, call).await.map_err(|error| {
+        self.client.ask(&self.endpoint, request).await.map_err(|error| {
             let next = "start a node with 'quorate server', or select a running node with \
                         --admin-url or QUORATE_ADMIN_URL";
             transport_error(&error, (&self.endpoint, &method), ("the admin API", next))

@@ -27,13 +27,13 @@ pub(super) enum ConfigCommand {
 /// # Errors
 /// Returns an error if a selected value is not valid UTF-8, or if MinIO's environment file cannot
 /// be read.
-pub(super) fn overrides(
+pub(super) fn relevant_variables(
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> anyhow::Result<impl Iterator<Item = (String, String)>> {
     let mut found = Vec::new();
     for (variable, value) in environment {
-        let is_ours = |name: &&str| name.starts_with("QUORATE_") || name.starts_with("MINIO_");
-        let Some(name) = variable.to_str().filter(is_ours) else {
+        let is_relevant = |name: &&str| name.starts_with("QUORATE_") || name.starts_with("MINIO_");
+        let Some(name) = variable.to_str().filter(is_relevant) else {
             continue;
         };
         let value =
@@ -64,7 +64,7 @@ mod tests {
     use std::ffi::OsString;
     use std::os::unix::ffi::OsStringExt;
 
-    use super::overrides;
+    use super::relevant_variables;
 
     #[test]
     fn unrelated_non_utf8_variable_is_ignored() {
@@ -73,8 +73,9 @@ mod tests {
         let others = [variable("GREETING", b"gr\xfc\xdfe"), variable("QUORATE_S3__REGION", b"eu")];
         let ours = [variable("QUORATE_NODE__DATA_DIR", b"/srv/\xfc")];
 
-        let found: Vec<(String, String)> = overrides(others.into_iter()).unwrap().collect();
-        let error = overrides(ours.into_iter()).err().unwrap().to_string();
+        let found: Vec<(String, String)> =
+            relevant_variables(others.into_iter()).unwrap().collect();
+        let error = relevant_variables(ours.into_iter()).err().unwrap().to_string();
 
         assert_eq!(found, [("QUORATE_S3__REGION".to_owned(), "eu".to_owned())]);
         assert!(error.contains("QUORATE_NODE__DATA_DIR"), "{error}");

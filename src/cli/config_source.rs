@@ -17,7 +17,7 @@ use crate::node::config::{
     MIGRATION_GUIDE, MinioVariables, RootCredential, Secret, StartingUser,
 };
 
-use super::config::overrides;
+use super::config::relevant_variables;
 use super::value_parsers;
 
 /// Configuration file of the packaged system service.
@@ -51,7 +51,7 @@ pub(super) struct ConfigSource {
 pub(super) struct ResolvedConfig {
     pub(super) config: Config,
     pub(super) generated: Option<GeneratedSettings>,
-    pub(super) bootstrap: InitialResources,
+    pub(super) initial_resources: InitialResources,
     /// Mode of a node that runs without a configuration file, or `None` if it has a file.
     pub(super) fileless: Option<FilelessMode>,
 }
@@ -75,7 +75,7 @@ impl ResolvedConfig {
                 self.config.node.data_dir.display()
             );
         }
-        Ok(shell_exports(&self.config, self.bootstrap.root.as_ref()))
+        Ok(shell_exports(&self.config, self.initial_resources.root.as_ref()))
     }
 }
 
@@ -130,8 +130,8 @@ impl ConfigSource {
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Config> {
         let home = std::env::home_dir();
-        let starter = StartingUser { is_root: geteuid().is_root(), home: home.as_deref() };
-        let environment: Vec<_> = overrides(environment)?.collect();
+        let user = StartingUser { is_root: geteuid().is_root(), home: home.as_deref() };
+        let environment: Vec<_> = relevant_variables(environment)?.collect();
         let minio = MinioVariables::new(environment.iter().cloned());
         let choice = self.directory_choice(&environment);
         let variables = minio
@@ -141,7 +141,7 @@ impl ConfigSource {
             .chain(self.overrides_from_flags.clone());
         let mut config = match self.fileless() {
             None => Config::load(self.config.as_deref(), variables)?,
-            Some(fileless) => Config::without_file(fileless, starter, variables)?,
+            Some(fileless) => Config::without_file(fileless, user, variables)?,
         };
         let data_dir = self.data.as_ref().or(self.positional.as_ref());
         config.node.data_dir = minio.data_dir(data_dir.unwrap_or(&config.node.data_dir), choice)?;
@@ -165,10 +165,10 @@ impl ConfigSource {
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
     pub(super) fn resolve_for_start(&self) -> anyhow::Result<ResolvedConfig> {
-        let minio = MinioVariables::new(overrides(std::env::vars_os())?);
+        let minio = MinioVariables::new(relevant_variables(std::env::vars_os())?);
         minio.check()?;
         let mut resolved = self.resolve()?;
-        resolved.bootstrap.encrypts_all = minio.encrypts_all()?;
+        resolved.initial_resources.encrypts_all = minio.encrypts_all()?;
         Ok(resolved)
     }
 
@@ -179,27 +179,31 @@ impl ConfigSource {
     /// Returns an error if a node could not start with this configuration.
     pub(super) fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
         let config = self.read(std::env::vars_os())?;
-        let mut bootstrap = InitialResources::read(overrides(std::env::vars_os())?)?;
+        let mut initial_resources =
+            InitialResources::read(relevant_variables(std::env::vars_os())?)?;
         let hostname = uname().nodename().to_string_lossy().into_owned();
         let CompletedConfig { config, drawn: generated, root } =
             config.complete(&hostname, &OsEntropy::new())?;
         config.check()?;
         let fileless = self.fileless();
-        if bootstrap.root.is_none() && (fileless.is_some() || !bootstrap.buckets.is_empty()) {
-            bootstrap.root = root;
+        if initial_resources.root.is_none()
+            && (fileless.is_some() || !initial_resources.buckets.is_empty())
+        {
+            initial_resources.root = root;
         }
-        Ok(ResolvedConfig { config, generated, bootstrap, fileless })
+        Ok(ResolvedConfig { config, generated, initial_resources, fileless })
     }
 }
 
 /// Returns the data directory among the positional arguments, if there is one. Rejects MinIO's
 /// syntax for multiple drives or servers with an explanation.
 pub(super) fn single_data_dir(directories: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
-    let is_many = |directory: &&PathBuf| {
+    let names_several_drives = |directory: &&PathBuf| {
         let text = directory.to_string_lossy();
         text.contains("...") || text.contains("://")
     };
-    if directories.len() > 1 || directories.iter().any(|directory| is_many(&directory)) {
+    if directories.len() > 1 || directories.iter().any(|directory| names_several_drives(&directory))
+    {
         bail!(
             "a node accepts only one data directory; run a separate node for each directory. Set \
              QUORATE_CLUSTER__PEERS so that the nodes find each other, and \

@@ -94,20 +94,20 @@ fn render(report: &DisksReport) -> String {
     let DisksReport { node, capacity, total, .. } = report;
     let kind =
         if report.capacity_is_limit { "enforced as a limit" } else { "not enforced as a limit" };
-    let more = match capacity > total {
+    let excess_note = match capacity > total {
         true => format!(", and it exceeds the total disk size of {total}"),
         false => String::new(),
     };
-    let notes: String = report.disks.iter().map(note).collect();
+    let notes: String = report.disks.iter().map(describe_problem).collect();
     format!(
-        "Disks of {node}. The node's capacity of {capacity} is {kind}{more}.\n{}{notes}",
+        "Disks of {node}. The node's capacity of {capacity} is {kind}{excess_note}.\n{}{notes}",
         table.render()
     )
 }
 
 /// Describes a disk's problem and its remedy. Returns an empty string if no action is needed.
-fn note(disk: &DiskInfo) -> String {
+fn describe_problem(disk: &DiskInfo) -> String {
     let problem = disk.reason.as_deref().unwrap_or(disk.state.name());
-    let note = |next| format!("\n{}: {problem}\nNext: {next}\n", disk.folder);
-    disk.next.as_ref().map(note).unwrap_or_default()
+    let format_note = |next| format!("\n{}: {problem}\nNext: {next}\n", disk.folder);
+    disk.next.as_ref().map(format_note).unwrap_or_default()
 }

@@ -290,15 +290,15 @@ struct GenerationRow {
 fn generation_rows(
     KeyListing { encryption, usage }: &KeyListing,
 ) -> BTreeMap<KeyGeneration, GenerationRow> {
-    let mut lines = BTreeMap::new();
+    let mut rows = BTreeMap::new();
     for key in &encryption.keys {
         let state = if key.is_newest { "current" } else { "old" };
-        let line = GenerationRow {
+        let row = GenerationRow {
             created: format_time(key.created_unix_ms),
             state,
             dependents: <_>::default(),
         };
-        lines.insert(KeyGeneration::of_cluster(key.name.clone(), key.generation), line);
+        rows.insert(KeyGeneration::of_cluster(key.name.clone(), key.generation), row);
     }
     for used in &usage.in_use {
         let state = match used.key.source {
@@ -306,14 +306,14 @@ fn generation_rows(
             KeySource::Vault => "in Vault",
         };
         let unlisted = GenerationRow { created: "-".to_owned(), state, dependents: <_>::default() };
-        let line = lines.entry(used.key.clone()).or_insert(unlisted);
-        line.dependents = line.dependents.summed_with(used.dependents);
+        let row = rows.entry(used.key.clone()).or_insert(unlisted);
+        row.dependents = row.dependents.summed_with(used.dependents);
     }
-    lines
+    rows
 }
 
 fn render_listing(listing: &KeyListing, full: Option<FullCount>) -> String {
-    let (lines, usage) = (generation_rows(listing), &listing.usage);
+    let (rows, usage) = (generation_rows(listing), &listing.usage);
     let mut text = render_mode(&listing.encryption);
     let mut table = Table::new(&[
         "Key",
@@ -325,10 +325,11 @@ fn render_listing(listing: &KeyListing, full: Option<FullCount>) -> String {
         ">Uploads",
         ">Values",
     ]);
-    let at_least = if usage.gaps.is_empty() { "" } else { "+" };
-    for (key, GenerationRow { created, state, dependents }) in &lines {
+    let lower_bound_mark = if usage.gaps.is_empty() { "" } else { "+" };
+    for (key, GenerationRow { created, state, dependents }) in &rows {
         let Dependents { objects, versions, uploads, values } = dependents;
-        let counts = [objects, versions, uploads, values].map(|count| format!("{count}{at_least}"));
+        let counts =
+            [objects, versions, uploads, values].map(|count| format!("{count}{lower_bound_mark}"));
         let cells = [
             key.name.to_string(),
             key.generation.to_string(),
@@ -337,7 +338,7 @@ fn render_listing(listing: &KeyListing, full: Option<FullCount>) -> String {
         ];
         table.row(cells.into_iter().chain(counts));
     }
-    if !lines.is_empty() {
+    if !rows.is_empty() {
         text.push_str(&format!("\n{}", table.render()));
     }
     if full.is_some() && !usage.in_use.is_empty() {
@@ -345,8 +346,8 @@ fn render_listing(listing: &KeyListing, full: Option<FullCount>) -> String {
         text.push_str(&format!("\nBy bucket:\n{}", indented(buckets)));
     }
     text.push_str(&render_gaps(usage));
-    let old = || lines.iter().filter(|(_, line)| line.state == "old");
-    if old().any(|(_, line)| line.dependents != Dependents::default()) {
+    let old = || rows.iter().filter(|(_, row)| row.state == "old");
+    if old().any(|(_, row)| row.dependents != Dependents::default()) {
         text.push_str("Next: quorate encryption rewrap\n");
     } else if let Some((key, _)) = old().next().filter(|_| usage.gaps.is_empty()) {
         text.push_str(&format!(

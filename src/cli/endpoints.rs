@@ -17,7 +17,7 @@ use super::signing::SigningArgs;
 pub(super) fn parse_endpoint(url: &str) -> anyhow::Result<Endpoint> {
     let uri: Uri = url.parse().with_context(|| format!("'{url}' is not a valid URL"))?;
     match Endpoint::of(&uri).filter(|_| uri.path() == "/") {
-        Some(parse_endpoint) => Ok(parse_endpoint),
+        Some(endpoint) => Ok(endpoint),
         None => bail!(
             "'{url}' is not a valid endpoint; use a URL without a path, such as \
              http://127.0.0.1:9000"
@@ -115,9 +115,9 @@ mod tests {
         let endpoints = EndpointPool::parse(&urls).unwrap();
         endpoints.record_failure(1, at(1_000), "refused");
 
-        let turns: Vec<usize> = (0..4).map(|_| endpoints.next(at(500))).collect();
+        let indexes: Vec<usize> = (0..4).map(|_| endpoints.next(at(500))).collect();
 
-        assert_eq!(turns, [0, 2, 0, 2]);
+        assert_eq!(indexes, [0, 2, 0, 2]);
         assert_eq!(endpoints.available(at(2_000)), [0, 1, 2]);
         assert_eq!(endpoints.failures()["http://b:1"], "refused");
     }

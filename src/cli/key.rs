@@ -153,9 +153,9 @@ async fn change_grant(
         let key = &request.access_key_id;
         match grants.find(|grant| grant.access_key_id.as_ref() == Some(key)) {
             Some(grant) => {
-                let rights = rights(&grant.rights);
+                let granted = format_rights(&grant.rights);
                 format!(
-                    "Credential {key} has these permissions on bucket {}: {rights}.\n",
+                    "Credential {key} has these permissions on bucket {}: {granted}.\n",
                     bucket.name
                 )
             }
@@ -165,7 +165,7 @@ async fn change_grant(
 }
 
 /// Formats permissions as a comma-separated list.
-pub(super) fn rights(rights: &[Right]) -> String {
+pub(super) fn format_rights(rights: &[Right]) -> String {
     rights.iter().map(Right::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -197,7 +197,7 @@ fn render_keys(keys: &[KeyInfo]) -> String {
             key.buckets.join(", "),
             key.grants
                 .iter()
-                .map(|grant| format!("{}:{}", grant.bucket, rights(&grant.rights)))
+                .map(|grant| format!("{}:{}", grant.bucket, format_rights(&grant.rights)))
                 .collect::<Vec<_>>()
                 .join(" "),
             if key.quota.is_none() { "-".to_owned() } else { key.quota.to_string() },

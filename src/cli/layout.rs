@@ -298,7 +298,7 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
 }
 
 fn row(node: &MemberPlan) -> [String; 7] {
-    let held = |partitions: u32, is_member| match is_member {
+    let format_count = |partitions: u32, is_member| match is_member {
         true => partitions.to_string(),
         false => "-".to_owned(),
     };
@@ -311,8 +311,8 @@ fn row(node: &MemberPlan) -> [String; 7] {
         node.name.clone(),
         node.zone.to_string(),
         node.capacity.to_string(),
-        held(node.before, !node.joins),
-        held(node.after, !node.leaves),
+        format_count(node.before, !node.joins),
+        format_count(node.after, !node.leaves),
         change.to_owned(),
         node.node_id.short(),
     ]

@@ -98,7 +98,7 @@ pub(super) async fn run(
     command: NodeCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let (wishes, confirmation) = match command {
+    let (changes, confirmation) = match command {
         NodeCommand::Add { nodes, confirmation } => (nodes.into_additions(), confirmation),
         NodeCommand::Remove { nodes, confirmation } => (nodes.into_removals(), confirmation),
         NodeCommand::Replace { pair, confirmation } => (pair.into_replacement(), confirmation),
@@ -113,7 +113,7 @@ pub(super) async fn run(
              Next: repeat the command with --yes"
         );
     }
-    let request = StageRequest { wishes };
+    let request = StageRequest { wishes: changes };
     let plan = preview_plan(admin, &request).await?;
     drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
     if !confirmation.force && !plan.dangers.is_empty() {

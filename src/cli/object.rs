@@ -70,12 +70,14 @@ fn render_bytes(report: &BytesReport) -> String {
     let mut table = Table::new(&["Extent", ">Bytes", "Stored as", "Nodes"]);
     for extent in &report.extents {
         let copies = || copies.clone();
-        let share = |share: &ExtentReplica| format!("{}: {}", share.node, share.has);
+        let describe_replica = |describe_replica: &ExtentReplica| {
+            format!("{}: {}", describe_replica.node, describe_replica.has)
+        };
         table.row([
             extent.id.clone(),
             extent.bytes.to_string(),
             extent.code.map_or_else(copies, |code| code.to_string()),
-            extent.owners.iter().map(share).collect::<Vec<_>>().join(", "),
+            extent.owners.iter().map(describe_replica).collect::<Vec<_>>().join(", "),
         ]);
     }
     text.push_str(&table.render());
@@ -146,9 +148,9 @@ mod tests {
 
     #[test]
     fn output_shows_the_fragment_on_each_node() {
-        let share =
+        let replica =
             |(node, has): (&str, &str)| ExtentReplica { node: node.into(), has: has.into() };
-        let owners = [("n1", "fragment 1"), ("n2", "unknown"), ("n3", "fragment 3")].map(share);
+        let owners = [("n1", "fragment 1"), ("n2", "unknown"), ("n3", "fragment 3")].map(replica);
         let (id, code) = ("5e1f".to_owned(), "2+1".parse().ok());
         let extent = ExtentInfo { id, bytes: 600_000, code, owners: owners.into() };
         let report = BytesReport {

@@ -74,10 +74,10 @@ pub(super) async fn run(
     match &command {
         RepairCommand::Start(args) if args.wait => {
             let report = wait(admin, report, args.timeout).await?;
-            let exit = match shortfall(&report) {
+            let exit = match describe_unverified(&report) {
                 None => Exit::Ok,
-                Some(shortfall) => {
-                    drop(writeln!(std::io::stderr(), "{shortfall}"));
+                Some(message) => {
+                    drop(writeln!(std::io::stderr(), "{message}"));
                     Exit::Warn
                 }
             };
@@ -96,7 +96,7 @@ async fn wait(
     let mut detector = StallDetector::new(clock.monotonic(), timeout);
     loop {
         if let Some(run) = &report.run {
-            let line = bar(run, report.redundancy.partitions);
+            let line = progress_line(run, report.redundancy.partitions);
             drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
         }
         if detector.should_stop(&report, clock.monotonic()) {
@@ -160,7 +160,7 @@ impl StallDetector {
 
 /// Explains which partitions a run failed to verify and why. Returns `None` if the run verified all
 /// of them.
-fn shortfall(report: &RepairReport) -> Option<String> {
+fn describe_unverified(report: &RepairReport) -> Option<String> {
     let all = report.redundancy.partitions;
     let (done, short) = report.run.as_ref().map_or((0, 0), |run| (run.done, run.short));
     if done >= all {
@@ -208,7 +208,7 @@ pub(super) fn render(report: &RepairReport) -> String {
         or_dash(oldest)
     );
     if let Some(run) = &report.run {
-        text.push_str(&bar(run, redundancy.partitions));
+        text.push_str(&progress_line(run, redundancy.partitions));
         text.push('\n');
     }
     if redundancy.rows_missing > 0 {
@@ -236,7 +236,7 @@ pub(super) fn render(report: &RepairReport) -> String {
 }
 
 /// Renders a run's progress bar, rate and estimated remaining time.
-fn bar(run: &RepairRun, partitions: u32) -> String {
+fn progress_line(run: &RepairRun, partitions: u32) -> String {
     let mut line = table::progress_bar(run.done, partitions);
     if run.done >= partitions {
         return line;
@@ -312,8 +312,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        BUSY_STALL_TIMEOUT, IDLE_STALL_TIMEOUT, STALL_TIMEOUT, StallDetector, bar, render,
-        shortfall,
+        BUSY_STALL_TIMEOUT, IDLE_STALL_TIMEOUT, STALL_TIMEOUT, StallDetector, describe_unverified,
+        progress_line, render,
     };
     use crate::admin::{Redundancy, RepairNode, RepairReport, RepairRun, UnverifiedPartition};
     use crate::env::Monotonic;
@@ -374,25 +374,25 @@ mod tests {
 
     #[test]
     fn progress_shows_a_bar_a_rate_and_the_time_left() {
-        let line = bar(&run(128), 256);
+        let line = progress_line(&run(128), 256);
 
         assert_eq!(
             line,
             "[###############...............]  50%  128/256 partitions · 10.7/s · 12s left"
         );
-        assert!(bar(&run(256), 256).ends_with("100%  256/256 partitions"));
-        let line = bar(&RepairRun { short: 128, ..run(128) }, 256);
+        assert!(progress_line(&run(256), 256).ends_with("100%  256/256 partitions"));
+        let line = progress_line(&RepairRun { short: 128, ..run(128) }, 256);
         assert!(line.contains("128/256 partitions · 128 compared with replicas missing"), "{line}");
     }
 
     #[test]
-    fn shortfall_reports_unverified_partitions_and_unresponsive_nodes() {
-        let message = shortfall(&report_with_progress(85, 100)).unwrap();
+    fn incomplete_run_reports_unverified_partitions_and_unresponsive_nodes() {
+        let message = describe_unverified(&report_with_progress(85, 100)).unwrap();
 
         for expected in ["171 of 256", "not compared yet: 71", "missing data: 2", "start n2"] {
             assert!(message.contains(expected), "'{expected}' is missing in: {message}");
         }
-        assert_eq!(shortfall(&report_with_progress(256, 0)), None);
+        assert_eq!(describe_unverified(&report_with_progress(256, 0)), None);
     }
 
     #[test]
@@ -445,7 +445,7 @@ mod tests {
         paused.silent.clear();
 
         assert!(StallDetector::new(at(0), None).should_stop(&paused, at(1)));
-        let message = shortfall(&paused).unwrap();
+        let message = describe_unverified(&paused).unwrap();
         assert!(
             message.contains("paused on n1") && message.contains("run this command again"),
             "{message}"

@@ -109,7 +109,7 @@ pub(super) fn render_location(location: &Location) -> String {
                 Liveness::Down => "DOWN",
             }
             .to_owned(),
-            holding(replica.holding).to_owned(),
+            content_label(replica.holding).to_owned(),
             or_dash(replica.stamp.clone()),
             replica.node_id.short(),
         ]);
@@ -121,8 +121,8 @@ pub(super) fn render_location(location: &Location) -> String {
     text
 }
 
-fn holding(holding: ReplicaContent) -> &'static str {
-    match holding {
+fn content_label(content: ReplicaContent) -> &'static str {
+    match content {
         ReplicaContent::Object => "object",
         ReplicaContent::Deleted => "tombstone",
         ReplicaContent::Nothing => "none",

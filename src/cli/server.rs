@@ -17,7 +17,7 @@ use crate::node::config::{
 };
 use crate::node::{EmptyDirectory, ServeOptions};
 
-use super::config::overrides;
+use super::config::relevant_variables;
 use super::config_source::{
     ConfigSource, ResolvedConfig, local_url, shell_exports, single_data_dir,
 };
@@ -71,36 +71,47 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let ResolvedConfig { config, generated: drawn, bootstrap: beginning, fileless } =
+    let ResolvedConfig { config, generated, initial_resources, fileless } =
         args.source()?.resolve_for_start()?;
     start_logging(&config.log)?;
-    let ignored = ignored_minio_variables(overrides(std::env::vars_os())?.map(|(name, _)| name));
+    let ignored =
+        ignored_minio_variables(relevant_variables(std::env::vars_os())?.map(|(name, _)| name));
     if !ignored.is_empty() {
         tracing::warn!("ignored unsupported MinIO environment variables: {}", ignored.join(", "));
     }
     args.minio.warn_about_ignored_flags();
-    if beginning.encrypts_all && drawn.as_ref().is_some_and(GeneratedSettings::has_secret) {
+    if initial_resources.encrypts_all
+        && generated.as_ref().is_some_and(GeneratedSettings::has_secret)
+    {
         tracing::warn!(
             "generated a cluster secret and stored it in the data directory, so anyone who can \
              read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
         );
     }
-    let empty = if args.rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
+    let empty_directory =
+        if args.rebuild { EmptyDirectory::Lost } else { EmptyDirectory::Unmounted };
     let is_dev = fileless == Some(FilelessMode::Dev);
     let startup_message = StartupMessage {
         config: config.clone(),
-        root: beginning.root.clone(),
+        root: initial_resources.root.clone(),
         // Redirected output may be readable by other users, so secrets go only to a terminal,
         // except in development mode.
         with_secrets: args.minio.allow_banner()
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let (ready, is_ready) = oneshot::channel();
-    let start = ServeOptions { config, drawn, empty, beginning, ready, tasks };
+    let options = ServeOptions {
+        config,
+        drawn: generated,
+        empty: empty_directory,
+        beginning: initial_resources,
+        ready,
+        tasks,
+    };
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(crate::node::serve(start)) => result?,
+        result = Box::pin(crate::node::serve(options)) => result?,
         failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}

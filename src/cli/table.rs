@@ -80,10 +80,10 @@ pub(super) fn percent(fraction: f64) -> String {
 /// Formats Unix milliseconds as a UTC time, such as `2026-11-21 10:05:00Z`.
 pub(super) fn format_time(unix_ms: u64) -> String {
     let seconds = i64::try_from(unix_ms / 1_000).unwrap_or(i64::MAX);
-    let form = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]Z");
+    let description = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]Z");
     OffsetDateTime::from_unix_timestamp(seconds)
         .ok()
-        .and_then(|format_time| format_time.format(form).ok())
+        .and_then(|time| time.format(description).ok())
         .unwrap_or_else(|| unix_ms.to_string())
 }
 

@@ -93,7 +93,9 @@ fn usage_errors_name_the_problem() {
     assert!(usage_error("quorate node add").contains("NODE"));
     assert!(usage_error("quorate node replace n2").contains("NODE"));
     assert!(usage_error("quorate layout stage set n1").contains("--capacity"));
-    assert!(usage_error("quorate layout stage set n1 --capacity much").contains("not a valid size"));
+    assert!(
+        usage_error("quorate layout stage set n1 --capacity much").contains("not a valid size")
+    );
     assert!(usage_error("quorate repair start --timeout 10m").contains("--wait"));
 }
 

@@ -87,7 +87,7 @@ pub(super) async fn run(
     let mut sample = Sample::take(admin, &clock, None).await?;
     if args.watch {
         let is_terminal = std::io::stderr().is_terminal();
-        sample = follow(admin, None, |sample| {
+        sample = poll_until_finished(admin, None, |sample| {
             if is_terminal {
                 // Lines may wrap in the terminal, so the whole screen is redrawn.
                 drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.to_text()));
@@ -107,7 +107,7 @@ pub(super) async fn run(
 impl WaitArgs {
     /// Waits until the rebalance finishes or the timeout expires.
     pub(super) async fn wait_for_rebalance(&self, admin: &AdminClient) -> anyhow::Result<()> {
-        let (is_terminal, mut expected) = (std::io::stderr().is_terminal(), None);
+        let (is_terminal, mut last_state) = (std::io::stderr().is_terminal(), None);
         let show = |sample: &Sample| {
             let Some(progress) = &sample.transfers.progress else { return };
             let reencoding = super::reencoding::summary(&sample.transfers);
@@ -117,13 +117,13 @@ impl WaitArgs {
             let state = (tenths, progress.stalled.is_some());
             if is_terminal {
                 drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
-            } else if expected.replace(state) != Some(state) {
+            } else if last_state.replace(state) != Some(state) {
                 // Without a terminal, a line is printed only for each 10% of progress or change of
                 // stall state, to keep logs short.
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
         };
-        follow(admin, self.timeout, show).await?;
+        poll_until_finished(admin, self.timeout, show).await?;
         if is_terminal {
             drop(writeln!(std::io::stderr()));
         }
@@ -133,7 +133,7 @@ impl WaitArgs {
 
 /// Polls progress and passes each sample to `show` until the rebalance finishes or the timeout
 /// expires. Returns the last sample.
-async fn follow(
+async fn poll_until_finished(
     admin: &AdminClient,
     timeout: Option<Duration>,
     mut show: impl FnMut(&Sample),

@@ -84,12 +84,12 @@ impl<V> Effect<V> {
 pub struct Acceptor<V> {
     promised: Ballot,
     accepted: Option<Accepted<V>>,
-    trail: AcceptHistory,
+    history: AcceptHistory,
 }
 
 impl<V> Default for Acceptor<V> {
     fn default() -> Self {
-        Self { promised: Ballot::NONE, accepted: None, trail: AcceptHistory::default() }
+        Self { promised: Ballot::NONE, accepted: None, history: AcceptHistory::default() }
     }
 }
 
@@ -99,17 +99,17 @@ impl<V: Content> Acceptor<V> {
     pub fn from_parts(
         promised: Ballot,
         accepted: Option<Accepted<V>>,
-        trail: AcceptHistory,
+        history: AcceptHistory,
     ) -> Self {
         let accepted_ballot = accepted.as_ref().map_or(Ballot::NONE, |accepted| accepted.ballot);
-        Self { promised: promised.max(accepted_ballot), accepted, trail }
+        Self { promised: promised.max(accepted_ballot), accepted, history }
     }
 
     /// Splits the acceptor for storage. The value is stored with the table's other values. The
     /// promise and the acceptance history are stored separately, because only Paxos reads them.
     #[must_use]
     pub fn into_parts(self) -> (Ballot, Option<Accepted<V>>, AcceptHistory) {
-        (self.promised, self.accepted, self.trail)
+        (self.promised, self.accepted, self.history)
     }
 
     /// Returns the highest promised ballot.
@@ -127,37 +127,37 @@ impl<V: Content> Acceptor<V> {
     /// Returns the history of earlier accepted values.
     #[must_use]
     pub const fn trail(&self) -> &AcceptHistory {
-        &self.trail
+        &self.history
     }
 
     /// Handles a prepare or accept request.
     pub fn handle(
         &mut self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         incoming: AcceptorRequest<V>,
     ) -> Effect<V> {
-        if !rules.serves(acceptor_context.electorate, incoming.electorate) {
-            let why = RejectionReason::OtherElectorate { number: acceptor_context.electorate };
-            return self.reject(rules, acceptor_context, &incoming.request, why);
+        if !rules.serves(partition_state.electorate, incoming.electorate) {
+            let why = RejectionReason::OtherElectorate { number: partition_state.electorate };
+            return self.reject(rules, partition_state, &incoming.request, why);
         }
-        if !rules.votes(acceptor_context.memory) {
-            return self.handle_as_non_voter(rules, acceptor_context, incoming.request);
+        if !rules.votes(partition_state.memory) {
+            return self.handle_as_non_voter(rules, partition_state, incoming.request);
         }
         if let Request::Accept { ballot, .. } = incoming.request
             && rules.acknowledges_again(ballot, self.accepted_ballot())
         {
             return Effect::Answer(AcceptorResponse::Accepted { ballot });
         }
-        if let Some(why) = self.rejection_reason(rules, acceptor_context, &incoming.request) {
-            return self.reject(rules, acceptor_context, &incoming.request, why);
+        if let Some(why) = self.rejection_reason(rules, partition_state, &incoming.request) {
+            return self.reject(rules, partition_state, &incoming.request, why);
         }
         match incoming.request {
             Request::Prepare { ballot, inquiry } => {
                 self.promised = ballot;
-                let accepted = self.standing(acceptor_context).cloned();
+                let accepted = self.standing(partition_state).cloned();
                 let evidence =
-                    inquiry.map(|query| self.report_attempts(rules, acceptor_context, &query));
+                    inquiry.map(|query| self.report_attempts(rules, partition_state, &query));
                 Effect::StoreThenAnswer(AcceptorResponse::Promised {
                     ballot,
                     accepted,
@@ -175,32 +175,32 @@ impl<V: Content> Acceptor<V> {
     pub fn decline(
         &self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         request: &Request<V>,
     ) -> AcceptorResponse<V> {
-        self.reject(rules, acceptor_context, request, RejectionReason::Abstains).into_answer()
+        self.reject(rules, partition_state, request, RejectionReason::Abstains).into_answer()
     }
 
     /// Discards an accepted value that was lost or removed other than by a purge. The acceptor
     /// keeps its promise, and never denies having accepted a ballot up to the discarded one.
     pub fn lose(&mut self) {
         if let Some(lost) = self.accepted.take() {
-            self.trail.note(lost.ballot, lost.cell.lineage, 0, HybridTime(0));
+            self.history.note(lost.ballot, lost.cell.lineage, 0, HybridTime(0));
         }
     }
 
     /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
     /// before it is erased, so that the replicas agree immediately.
     #[must_use]
-    pub fn standing(&self, acceptor_context: &PartitionVoteState) -> Option<&Accepted<V>> {
-        self.accepted.as_ref().filter(|accepted| !is_purged(accepted, acceptor_context))
+    pub fn standing(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
+        self.accepted.as_ref().filter(|accepted| !is_purged(accepted, partition_state))
     }
 
     /// Returns the reason to reject a prepare or accept request, if there is one.
     fn rejection_reason(
         &self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         request: &Request<V>,
     ) -> Option<RejectionReason> {
         let accepted = self.accepted_ballot().unwrap_or(Ballot::NONE);
@@ -209,9 +209,9 @@ impl<V: Content> Acceptor<V> {
             Request::Prepare { ballot, .. } => (*ballot, rules.may_promise(*ballot, position)),
             Request::Accept { ballot, .. } => (*ballot, rules.may_accept(*ballot, position)),
         };
-        if rules.is_fenced(ballot, acceptor_context) {
+        if rules.is_fenced(ballot, partition_state) {
             return Some(RejectionReason::Fenced {
-                fence: acceptor_context.fence.max(acceptor_context.purged),
+                fence: partition_state.fence.max(partition_state.purged),
             });
         }
         (!is_allowed).then(|| RejectionReason::Overtaken { seen: self.promised.max(accepted) })
@@ -221,7 +221,7 @@ impl<V: Content> Acceptor<V> {
         let ballot = new.ballot;
         if let Some(old) = self.accepted.replace(new) {
             let (bound, horizon) = rules.trail_bounds(ballot);
-            self.trail.note(old.ballot, old.cell.lineage, bound, horizon);
+            self.history.note(old.ballot, old.cell.lineage, bound, horizon);
         }
         self.promised = self.promised.max(ballot);
         Effect::StoreThenAnswer(AcceptorResponse::Accepted { ballot })
@@ -232,13 +232,13 @@ impl<V: Content> Acceptor<V> {
     fn handle_as_non_voter(
         &mut self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         request: Request<V>,
     ) -> Effect<V> {
-        let rejection =
-            self.reject(rules, acceptor_context, &request, RejectionReason::Abstains).into_answer();
+        let abstention =
+            self.reject(rules, partition_state, &request, RejectionReason::Abstains).into_answer();
         let passes_fence = |ballot: Ballot| {
-            !rules.fences_without_vote() || !rules.is_fenced(ballot, acceptor_context)
+            !rules.fences_without_vote() || !rules.is_fenced(ballot, partition_state)
         };
         match request {
             Request::Accept { ballot, cell }
@@ -248,26 +248,26 @@ impl<V: Content> Acceptor<V> {
             {
                 self.accept(rules, Accepted { ballot, cell });
                 if !rules.remembers_without_vote() {
-                    self.trail.forget();
+                    self.history.forget();
                 }
-                Effect::StoreThenAnswer(rejection)
+                Effect::StoreThenAnswer(abstention)
             }
-            _ => Effect::Answer(rejection),
+            _ => Effect::Answer(abstention),
         }
     }
 
     fn reject(
         &self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         request: &Request<V>,
         why: RejectionReason,
     ) -> Effect<V> {
         let of = match *request {
             Request::Prepare { ballot, .. } => RejectedRequest::Prepare(ballot),
             Request::Accept { ballot, .. } => {
-                let is_voting = rules.votes(acceptor_context.memory);
-                let denied = is_voting && self.denies(rules, acceptor_context, ballot);
+                let is_voting = rules.votes(partition_state.memory);
+                let denied = is_voting && self.denies(rules, partition_state, ballot);
                 let past = if denied { PriorAcceptance::Never } else { PriorAcceptance::Perhaps };
                 RejectedRequest::Accept { ballot, past }
             }
@@ -280,29 +280,29 @@ impl<V: Content> Acceptor<V> {
     fn report_attempts(
         &self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         inquiry: &AttemptQuery,
     ) -> AttemptReport {
         let earlier = inquiry.earlier.iter().copied();
         let denied =
-            earlier.filter(|ballot| self.denies(rules, acceptor_context, *ballot)).collect();
+            earlier.filter(|ballot| self.denies(rules, partition_state, *ballot)).collect();
         let present =
             self.accepted.as_ref().map(|accepted| (accepted.ballot, &accepted.cell.lineage));
-        let (carried, recall) = self.trail.carried(inquiry, present);
+        let (carried, coverage) = self.history.carried(inquiry, present);
         // A purge may have erased a value later than the first attempt, together with its history.
         let erased =
-            inquiry.earlier.first().is_some_and(|first| first.time <= acceptor_context.purged);
-        let recall = if erased { HistoryCoverage::Partial } else { recall };
-        AttemptReport { denied, carried, is_whole: rules.vouches(recall) }
+            inquiry.earlier.first().is_some_and(|first| first.time <= partition_state.purged);
+        let coverage = if erased { HistoryCoverage::Partial } else { coverage };
+        AttemptReport { denied, carried, is_whole: rules.vouches(coverage) }
     }
 
     fn denies(
         &self,
         rules: &impl Rules,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         ballot: Ballot,
     ) -> bool {
-        rules.denies(self.trail.recollect(ballot, self.accepted_ballot(), acceptor_context.purged))
+        rules.denies(self.history.recollect(ballot, self.accepted_ballot(), partition_state.purged))
     }
 
     fn accepted_ballot(&self) -> Option<Ballot> {
@@ -310,8 +310,8 @@ impl<V: Content> Acceptor<V> {
     }
 }
 
-fn is_purged<V: Content>(accepted: &Accepted<V>, acceptor_context: &PartitionVoteState) -> bool {
-    accepted.cell.is_deleted() && accepted.ballot.time <= acceptor_context.purged
+fn is_purged<V: Content>(accepted: &Accepted<V>, partition_state: &PartitionVoteState) -> bool {
+    accepted.cell.is_deleted() && accepted.ballot.time <= partition_state.purged
 }
 
 #[cfg(test)]
@@ -337,7 +337,7 @@ mod tests {
 
     const CURRENT_CONFIG: VoterConfigNumber = VoterConfigNumber(1);
 
-    fn acceptor_context(fence: u64, purged: u64) -> PartitionVoteState {
+    fn partition_state(fence: u64, purged: u64) -> PartitionVoteState {
         let (fence, purged) = (HybridTime(fence), HybridTime(purged));
         PartitionVoteState { electorate: CURRENT_CONFIG, memory: VoteMemory::Whole, fence, purged }
     }
@@ -357,13 +357,13 @@ mod tests {
 
     fn send_request(
         acceptor: &mut Acceptor<u64>,
-        acceptor_context: &PartitionVoteState,
+        partition_state: &PartitionVoteState,
         request: Request<u64>,
     ) -> AcceptorResponse<u64> {
         acceptor
             .handle(
                 &ProductionRules,
-                acceptor_context,
+                partition_state,
                 AcceptorRequest { electorate: CURRENT_CONFIG, request },
             )
             .into_answer()
@@ -381,7 +381,7 @@ mod tests {
             incoming in prop::collection::vec((requests(), 1_u64..3), 1..60),
             fence in 0_u64..6,
         ) {
-            let ground = acceptor_context(fence, 0);
+            let ground = partition_state(fence, 0);
             let mut acceptor = Acceptor::default();
             let mut accepted = BTreeMap::new();
             for (request, electorate) in incoming {
@@ -406,8 +406,8 @@ mod tests {
                         accepted.insert(of, acceptor.accepted().cloned());
                     }
                 }
-                let (promised, held, trail) = acceptor.clone().into_parts();
-                prop_assert_eq!(&Acceptor::from_parts(promised, held, trail), &acceptor);
+                let (promised, held, history) = acceptor.clone().into_parts();
+                prop_assert_eq!(&Acceptor::from_parts(promised, held, history), &acceptor);
                 prop_assert!(electorate == CURRENT_CONFIG || acceptor == before);
                 for ballot in accepted.keys() {
                     let again = accept(ballot.time.0);
@@ -425,10 +425,10 @@ mod tests {
     #[test]
     fn duplicate_accept_is_acknowledged_despite_a_later_promise() {
         let mut acceptor = Acceptor::default();
-        send_request(&mut acceptor, &acceptor_context(0, 0), accept(1));
-        send_request(&mut acceptor, &acceptor_context(0, 0), prepare(5));
+        send_request(&mut acceptor, &partition_state(0, 0), accept(1));
+        send_request(&mut acceptor, &partition_state(0, 0), prepare(5));
 
-        let again = send_request(&mut acceptor, &acceptor_context(0, 0), accept(1));
+        let again = send_request(&mut acceptor, &partition_state(0, 0), accept(1));
 
         assert_eq!(again, AcceptorResponse::Accepted { ballot: Ballot::at(1) });
         assert_eq!(acceptor.promised(), Ballot::at(5));
@@ -439,7 +439,7 @@ mod tests {
         let mut acceptor = Acceptor::default();
 
         for late in [prepare(4), accept(3)] {
-            let refused = send_request(&mut acceptor, &acceptor_context(4, 0), late);
+            let refused = send_request(&mut acceptor, &partition_state(4, 0), late);
             assert!(matches!(refused, AcceptorResponse::Refused(_)));
         }
         assert_eq!(acceptor, Acceptor::default());
@@ -447,7 +447,7 @@ mod tests {
 
     #[test]
     fn non_voter_stores_values_but_abstains() {
-        let lost = PartitionVoteState { memory: VoteMemory::Lost, ..acceptor_context(0, 0) };
+        let lost = PartitionVoteState { memory: VoteMemory::Lost, ..partition_state(0, 0) };
         let mut acceptor = Acceptor::default();
 
         let response = [accept(3), prepare(5), accept(2)]
@@ -473,15 +473,15 @@ mod tests {
     #[test]
     fn acceptor_that_lost_its_value_keeps_its_promise_and_denies_nothing() {
         let mut acceptor = Acceptor::default();
-        send_request(&mut acceptor, &acceptor_context(0, 0), accept(3));
-        send_request(&mut acceptor, &acceptor_context(0, 0), prepare(5));
+        send_request(&mut acceptor, &partition_state(0, 0), accept(3));
+        send_request(&mut acceptor, &partition_state(0, 0), prepare(5));
 
         acceptor.lose();
 
-        assert_eq!(acceptor.standing(&acceptor_context(0, 0)), None);
+        assert_eq!(acceptor.standing(&partition_state(0, 0)), None);
         assert_eq!(acceptor.promised(), Ballot::at(5));
         let AcceptorResponse::Refused(rejection) =
-            send_request(&mut acceptor, &acceptor_context(0, 0), accept(2))
+            send_request(&mut acceptor, &partition_state(0, 0), accept(2))
         else {
             panic!("the acceptor broke its promise");
         };
@@ -492,11 +492,11 @@ mod tests {
     #[test]
     fn tombstone_below_the_watermark_reads_as_absent() {
         let (mut live, mut deleted) = (Acceptor::default(), Acceptor::default());
-        send_request(&mut live, &acceptor_context(0, 0), accept(3));
-        send_request(&mut deleted, &acceptor_context(0, 0), accept(4));
+        send_request(&mut live, &partition_state(0, 0), accept(3));
+        send_request(&mut deleted, &partition_state(0, 0), accept(4));
 
         let ballot = |acceptor: &Acceptor<u64>, purged| {
-            acceptor.standing(&acceptor_context(purged, purged)).map(|accepted| accepted.ballot)
+            acceptor.standing(&partition_state(purged, purged)).map(|accepted| accepted.ballot)
         };
 
         assert_eq!(ballot(&live, 5), Some(Ballot::at(3)));

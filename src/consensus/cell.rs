@@ -19,7 +19,7 @@ pub struct Lineage {
     operations: Vec<OperationId>,
     /// For each operation, the time of the ballot in which it was applied.
     #[serde(rename = "t")]
-    entered: Vec<HybridTime>,
+    applied_at: Vec<HybridTime>,
     /// The latest ballot time of any dropped operation.
     #[serde(rename = "f")]
     forgotten: HybridTime,
@@ -29,12 +29,12 @@ impl Lineage {
     /// The lineage of a value with no known writer: either the value predates the bucket's switch
     /// to strong consistency, or the key never existed.
     pub const EMPTY: Self =
-        Self { operations: Vec::new(), entered: Vec::new(), forgotten: HybridTime(0) };
+        Self { operations: Vec::new(), applied_at: Vec::new(), forgotten: HybridTime(0) };
 
     /// Returns the lineage of a blind write in round `ballot`.
     #[must_use]
     pub fn of_blind(operation: OperationId, ballot: Ballot) -> Self {
-        Self { operations: vec![operation], entered: vec![ballot.time], ..Self::EMPTY }
+        Self { operations: vec![operation], applied_at: vec![ballot.time], ..Self::EMPTY }
     }
 
     /// Returns this lineage extended by `operation` in round `ballot`, limited to the last `bound`
@@ -43,10 +43,10 @@ impl Lineage {
     pub fn extended(&self, operation: OperationId, ballot: Ballot, bound: usize) -> Self {
         let mut longer = self.clone();
         longer.operations.push(operation);
-        longer.entered.push(ballot.time);
+        longer.applied_at.push(ballot.time);
         let surplus = longer.operations.len().saturating_sub(bound.max(1));
         longer.operations.drain(..surplus);
-        let dropped = longer.entered.drain(..surplus.min(longer.entered.len()));
+        let dropped = longer.applied_at.drain(..surplus.min(longer.applied_at.len()));
         longer.forgotten = dropped.fold(longer.forgotten, HybridTime::max);
         longer
     }

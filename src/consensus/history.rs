@@ -127,8 +127,8 @@ impl AcceptHistory {
         let is_conclusive = |(ballot, lineage): (Ballot, &Lineage)| {
             ballot <= first || carries(lineage) || lineage.is_conclusive_for(first)
         };
-        let is_whole = self.forgotten <= first && accepted().all(is_conclusive);
-        let coverage = if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Partial };
+        let is_complete = self.forgotten <= first && accepted().all(is_conclusive);
+        let coverage = if is_complete { HistoryCoverage::Whole } else { HistoryCoverage::Partial };
         (carried.map(|(ballot, _)| ballot).collect(), coverage)
     }
 

@@ -168,7 +168,7 @@ impl<V: Clone> Promises<V> {
     }
 
     fn nodes_where(&self, predicate: impl Fn(&AttemptReport) -> bool) -> BTreeSet<NodeId> {
-        let report = self.evidence_by_node.iter().filter(|(_, evidence)| predicate(evidence));
-        report.map(|(node, _)| *node).collect()
+        let matching = self.evidence_by_node.iter().filter(|(_, evidence)| predicate(evidence));
+        matching.map(|(node, _)| *node).collect()
     }
 }

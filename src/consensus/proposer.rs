@@ -109,7 +109,7 @@ pub struct Proposer<V, C, R> {
     rules: R,
     operation: OperationId,
     intent: Intent<V, C>,
-    electorate: Arc<VoterConfig>,
+    voter_config: Arc<VoterConfig>,
     phase: Phase<V>,
     /// The accept requests that carried the operation's write.
     attempts: Vec<Attempt>,
@@ -131,13 +131,13 @@ where
         rules: R,
         operation: OperationId,
         intent: Intent<V, C>,
-        electorate: Arc<VoterConfig>,
+        voter_config: Arc<VoterConfig>,
     ) -> Self {
         Self {
             rules,
             operation,
             intent,
-            electorate,
+            voter_config,
             phase: Phase::Idle,
             attempts: Vec::new(),
             above: HybridTime(0),
@@ -152,7 +152,7 @@ where
 
     /// Returns the voter configuration.
     pub fn electorate(&self) -> &VoterConfig {
-        &self.electorate
+        &self.voter_config
     }
 
     /// Sends an unconditional write without a prepare phase (R1). Starts a full round instead if
@@ -182,13 +182,13 @@ where
     /// Continues the operation in a new voter configuration (R10). The new voters can prove that an
     /// earlier attempt took effect, if the latest value includes it, but cannot prove the opposite.
     /// The driver must discard all further responses from the old configuration.
-    pub fn go_on(&mut self, electorate: Arc<VoterConfig>) -> RetryMode {
+    pub fn go_on(&mut self, voter_config: Arc<VoterConfig>) -> RetryMode {
         self.discard_void_attempts();
         for attempt in &mut self.attempts {
             *attempt = Attempt::from_old_config(attempt.ballot);
         }
-        (self.electorate, self.phase, self.is_config_stale) = (electorate, Phase::Idle, false);
-        self.opening()
+        (self.voter_config, self.phase, self.is_config_stale) = (voter_config, Phase::Idle, false);
+        self.retry_mode()
     }
 
     /// Handles an acceptor's response.
@@ -246,7 +246,7 @@ where
                 if !round.was_preempted
                     && self
                         .rules
-                        .are_enough(&self.electorate, &round.promises.accepted.nodes()) =>
+                        .are_enough(&self.voter_config, &round.promises.accepted.nodes()) =>
             {
                 self.end(Outcome::Unknown)
             }
@@ -267,22 +267,26 @@ where
     fn after_promise(&mut self) -> Step<V> {
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
         let accepted = &round.promises.accepted;
-        if !self.rules.are_enough(&self.electorate, &accepted.nodes()) {
+        if !self.rules.are_enough(&self.voter_config, &accepted.nodes()) {
             return Step::Wait;
         }
         let (ballot, base) = (round.ballot, accepted.highest(&self.rules));
         let holders = accepted.holders(base.ballot);
         let support = BaseSupport {
-            may_return: self.rules.may_tell_mismatch(&self.electorate, &holders),
-            may_retain: self.rules.may_keep(&self.electorate, &holders),
+            may_return: self.rules.may_tell_mismatch(&self.voter_config, &holders),
+            may_retain: self.rules.may_keep(&self.voter_config, &holders),
         };
         if self.attempts.is_empty() {
             return self.propose(ballot, base, support);
         }
-        let attempt_evidence =
-            round.promises.summarize_attempts(&self.rules, &self.electorate, &self.attempts, &base);
+        let attempt_evidence = round.promises.summarize_attempts(
+            &self.rules,
+            &self.voter_config,
+            &self.attempts,
+            &base,
+        );
         let in_highest = base.cell.lineage.contains(self.operation);
-        let (tried, base_ballot) =
+        let (last_attempt, base_ballot) =
             (self.attempts.iter().map(|attempt| attempt.ballot).max(), base.ballot);
         match self.rules.judge(AttemptEvidence { in_highest, ..attempt_evidence }) {
             Verdict::Applied => self.end(Outcome::Applied),
@@ -293,7 +297,12 @@ where
             }
             // The operation is not retried (R4).
             Verdict::NotApplied
-                if self.rules.is_buried(&self.electorate, &holders, tried, base_ballot) =>
+                if self.rules.is_buried(
+                    &self.voter_config,
+                    &holders,
+                    last_attempt,
+                    base_ballot,
+                ) =>
             {
                 self.end(Outcome::NotBegun)
             }
@@ -310,7 +319,7 @@ where
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
         let promised = round.promises.accepted.nodes();
         let all: BTreeSet<NodeId> = promised.union(&round.refused).copied().collect();
-        match (self.electorate.is_everybody(&all), round.was_preempted) {
+        match (self.voter_config.is_everybody(&all), round.was_preempted) {
             (false, _) => Step::Wait,
             (true, true) => self.end_attempt(),
             (true, false) => self.end(Outcome::Unknown),
@@ -346,7 +355,7 @@ where
 
     fn after_acceptance(&mut self) -> Step<V> {
         let Phase::Accepting(round) = &self.phase else { return Step::Wait };
-        if !self.rules.are_enough(&self.electorate, &round.accepted) {
+        if !self.rules.are_enough(&self.voter_config, &round.accepted) {
             return Step::Wait;
         }
         let (own, cell) = (round.ballot, round.cell.clone());
@@ -369,7 +378,7 @@ where
         let Some(attempt) = self.attempt_mut(ballot) else { return Step::Wait };
         attempt.accepted.insert(from);
         let accepted = attempt.accepted.clone();
-        match self.rules.are_enough(&self.electorate, &accepted) {
+        match self.rules.are_enough(&self.voter_config, &accepted) {
             true => self.end(Outcome::Applied),
             false => Step::Wait,
         }
@@ -379,9 +388,10 @@ where
         let AcceptorRejection { of, why } = rejection;
         self.above = self.above.max(why.above());
         if let RejectedRequest::Accept { ballot, past: PriorAcceptance::Never } = of
-            && let Some(tried) = self.attempt_mut(ballot)
+            && let Some(attempt) = self.attempt_mut(ballot)
         {
-            let evidence = if why.is_final() { &mut tried.denied } else { &mut tried.untouched };
+            let evidence =
+                if why.is_final() { &mut attempt.denied } else { &mut attempt.untouched };
             evidence.insert(from);
         }
         let is_current = match (&self.phase, of) {
@@ -394,7 +404,7 @@ where
         if !is_current {
             return Step::Wait;
         }
-        let own = self.electorate.number();
+        let own = self.voter_config.number();
         self.is_config_stale |=
             matches!(why, RejectionReason::OtherElectorate { number } if number > own);
         if let Phase::Preparing(round) = &mut self.phase {
@@ -407,13 +417,13 @@ where
 
     /// Records that `node` will not vote for the current request.
     fn record_missing_vote(&mut self, node: NodeId) -> Step<V> {
-        let lost = match &mut self.phase {
+        let missing_voters = match &mut self.phase {
             Phase::Preparing(round) => &mut round.refused,
             Phase::Accepting(round) => &mut round.refused,
             Phase::Idle | Phase::Finished => return Step::Wait,
         };
-        lost.insert(node);
-        let has_quorum = self.electorate.can_do_without(lost);
+        missing_voters.insert(node);
+        let has_quorum = self.voter_config.can_do_without(missing_voters);
         match has_quorum || self.may_prove_void() {
             // A majority may already have promised without resolving the earlier attempts.
             true => self.after_promise(),
@@ -434,7 +444,7 @@ where
             attempt.denied.union(&attempt.untouched).copied().collect();
         round.accepted.is_empty()
             && round.refused.is_subset(&rejecting)
-            && !self.electorate.is_everybody(&rejecting)
+            && !self.voter_config.is_everybody(&rejecting)
     }
 
     fn end_attempt(&mut self) -> Step<V> {
@@ -451,19 +461,19 @@ where
             return self.end(outcome);
         }
         self.phase = Phase::Idle;
-        Step::Again { above: self.above, opening: self.opening() }
+        Step::Again { above: self.above, opening: self.retry_mode() }
     }
 
-    const fn opening(&self) -> RetryMode {
+    const fn retry_mode(&self) -> RetryMode {
         if self.attempts.is_empty() { RetryMode::AsNew } else { RetryMode::Prepared }
     }
 
     /// Discards the attempts that provably had no effect (R2).
     fn discard_void_attempts(&mut self) {
-        let (rules, electorate) = (&self.rules, &self.electorate);
+        let (rules, voter_config) = (&self.rules, &self.voter_config);
         self.attempts.retain(|attempt| {
             attempt.is_from_old_config
-                || !rules.never_was(electorate, &attempt.denied, &attempt.untouched)
+                || !rules.never_was(voter_config, &attempt.denied, &attempt.untouched)
         });
     }
 
@@ -478,7 +488,7 @@ where
     }
 
     fn send(&self, request: Request<V>) -> Step<V> {
-        Step::Send(AcceptorRequest { electorate: self.electorate.number(), request })
+        Step::Send(AcceptorRequest { electorate: self.voter_config.number(), request })
     }
 
     const fn renews(&self) -> bool {

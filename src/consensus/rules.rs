@@ -136,15 +136,15 @@ pub trait Rules {
 
     /// Returns whether the acceptor may deny having accepted a ballot. Its history must cover the
     /// ballot and must not contain it (R3).
-    fn denies(&self, recollection: BallotLookup) -> bool {
-        let BallotLookup { present, past, dropped } = recollection;
+    fn denies(&self, lookup: BallotLookup) -> bool {
+        let BallotLookup { present, past, dropped } = lookup;
         !present && !past && !dropped
     }
 
     /// Returns whether the acceptor may claim to have reported every round in which it accepted a
     /// write. Its history must be complete (R3).
-    fn vouches(&self, recall: HistoryCoverage) -> bool {
-        recall == HistoryCoverage::Whole
+    fn vouches(&self, coverage: HistoryCoverage) -> bool {
+        coverage == HistoryCoverage::Whole
     }
 
     /// Returns whether an operation's absence from `lineage` proves that the value does not include

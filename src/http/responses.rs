@@ -39,7 +39,7 @@ const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 const FREE_SLOTS_MIN: usize = 64;
 /// Amount of unsent data at which the body is no longer polled. A buffer holds all of its memory
 /// until its last byte has been written.
-const UNSENT_MAX: usize = 16 << 10;
+const UNSENT_BYTES_MAX: usize = 16 << 10;
 
 tokio::task_local! {
     /// Token that resets the HTTP/2 stream served by the current task.
@@ -149,7 +149,7 @@ struct SendState {
     written: u64,
     /// Total time that unsent data has waited for the client, up to `last_progress`.
     waited: Duration,
-    /// The task to wake when `unsent` drops below [`UNSENT_MAX`].
+    /// The task to wake when `unsent` drops below [`UNSENT_BYTES_MAX`].
     waker: Option<Waker>,
 }
 
@@ -181,7 +181,7 @@ impl ResponseProgress {
         state.record_progress(self.clock.monotonic());
         state.unsent = state.unsent.saturating_sub(bytes);
         state.written += bytes as u64;
-        let waker = if state.unsent < UNSENT_MAX { state.waker.take() } else { None };
+        let waker = if state.unsent < UNSENT_BYTES_MAX { state.waker.take() } else { None };
         drop(state);
         if let Some(waker) = waker {
             waker.wake();
@@ -242,7 +242,7 @@ impl http_body::Body for TrackedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<TrackedBuffer>, axum::Error>>> {
         if !self.ended {
-            ready!(self.progress.poll_written(context, |state| state.unsent < UNSENT_MAX));
+            ready!(self.progress.poll_written(context, |state| state.unsent < UNSENT_BYTES_MAX));
             let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) else {
                 self.progress.state.lock().awaits_server = true;
                 return Poll::Pending;

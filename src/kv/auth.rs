@@ -17,24 +17,24 @@ use super::error::{Kind, KvError};
 /// # Errors
 /// Returns a 401 error if the request has no credentials, and a 403 error if they are invalid.
 pub(super) fn authenticate(
-    (registry, signatures): (&Registry, &Authenticator),
-    head: &RequestParts,
+    (registry, authenticator): (&Registry, &Authenticator),
+    parts: &RequestParts,
     now: i64,
     caller: Option<Caller>,
 ) -> Result<Authenticated<Credential>, KvError> {
     let find = |id: &str| registry.credential(id);
-    let signed = head.query.has("X-Amz-Signature") || head.query.has("X-Amz-Credential");
-    let value = head.headers.get(header::AUTHORIZATION);
+    let signed = parts.query.has("X-Amz-Signature") || parts.query.has("X-Amz-Credential");
+    let value = parts.headers.get(header::AUTHORIZATION);
     let Some(value) = value else {
         if signed {
-            return Ok(signatures.authenticate(head, now, find)?);
+            return Ok(authenticator.authenticate(parts, now, find)?);
         }
         let message = "authentication is required: send 'Authorization: Bearer \
              ACCESS_KEY_ID:SECRET_ACCESS_KEY' or sign the request with AWS Signature Version 4";
         return Err(KvError::new(Kind::Unauthenticated, message));
     };
     match parse_bearer(value.as_bytes()) {
-        None => Ok(signatures.authenticate(head, now, find)?),
+        None => Ok(authenticator.authenticate(parts, now, find)?),
         Some(token) => {
             let credential = verify_bearer(token, caller, find)?;
             Ok(Authenticated { credential, payload: Payload::Unsigned })

@@ -47,12 +47,12 @@ pub struct KvConfig {
 /// The request handler of the key-value API. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct KvFrontend {
-    shared: Arc<Shared>,
+    shared: Arc<FrontendState>,
 }
 
-struct Shared {
+struct FrontendState {
     catalog: Catalog,
-    signatures: Authenticator,
+    authenticator: Authenticator,
     admission: Admission,
     root_domains: Vec<String>,
     clock: Arc<dyn Clock>,
@@ -62,7 +62,7 @@ struct Shared {
 /// An authenticated and authorized request.
 struct AuthorizedRequest {
     route: Route,
-    head: RequestParts,
+    request_parts: RequestParts,
     bucket: Arc<BucketRecord>,
     credential: Arc<Credential>,
     payload: Payload,
@@ -73,9 +73,10 @@ impl KvFrontend {
     #[must_use]
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
         let KvConfig { region, root_domains, clock, entropy } = config;
-        let signatures = Authenticator::new(region.as_deref());
+        let authenticator = Authenticator::new(region.as_deref());
         let admission = Admission::new(catalog.bodies_max());
-        let shared = Shared { catalog, signatures, admission, root_domains, clock, entropy };
+        let shared =
+            FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
         Self { shared: Arc::new(shared) }
     }
 
@@ -118,8 +119,10 @@ impl KvFrontend {
         let roots = &self.shared.root_domains;
         let routed = RequestParts::parse(parts, |host| bucket_of_host(host, roots, is_bucket))
             .map_err(KvError::from)
-            .and_then(|head| Ok((route(&head.method, &head.path)?, head)));
-        let (route, head) = match routed {
+            .and_then(|request_parts| {
+                Ok((route(&request_parts.method, &request_parts.path)?, request_parts))
+            });
+        let (route, request_parts) = match routed {
             Ok(routed) => routed,
             Err(error) => return ("refused", Err(error)),
         };
@@ -127,7 +130,7 @@ impl KvFrontend {
         if operation == Operation::Document {
             return (operation.name(), Ok(openapi::document()));
         }
-        match self.authorize(route, head, caller) {
+        match self.authorize(route, request_parts, caller) {
             Ok(admitted) => (operation.name(), self.run(admitted, body).await),
             Err(error) => ("refused", Err(error)),
         }
@@ -137,7 +140,7 @@ impl KvFrontend {
     fn authorize(
         &self,
         route: Route,
-        head: RequestParts,
+        request_parts: RequestParts,
         caller: Option<Caller>,
     ) -> Result<AuthorizedRequest, KvError> {
         let shared = &self.shared;
@@ -146,51 +149,52 @@ impl KvFrontend {
             // reported as absent.
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
-        if head
+        if request_parts
             .host_bucket
             .as_deref()
             .is_some_and(|name| shared.catalog.directory().bucket(name).is_some())
         {
-            request::check_host(&head)?;
+            request::check_host(&request_parts)?;
         }
         let now = dates::seconds(shared.clock.wall());
-        let verifiers = (shared.catalog.directory(), &shared.signatures);
-        let Authenticated { credential, payload } = authenticate(verifiers, &head, now, caller)?;
-        request::check(route.operation, &head)?;
+        let verifiers = (shared.catalog.directory(), &shared.authenticator);
+        let Authenticated { credential, payload } =
+            authenticate(verifiers, &request_parts, now, caller)?;
+        request::check(route.operation, &request_parts)?;
         let right = route.operation.right();
         let bucket =
             authorize_bucket(shared.catalog.directory(), &credential, &route.bucket, right)?;
-        Ok(AuthorizedRequest { route, head, bucket, credential, payload })
+        Ok(AuthorizedRequest { route, request_parts, bucket, credential, payload })
     }
 
     async fn run(&self, request: AuthorizedRequest, body: Body) -> Result<KvResponse, KvError> {
-        let AuthorizedRequest { route, head, bucket, credential, payload } = request;
+        let AuthorizedRequest { route, request_parts, bucket, credential, payload } = request;
         let catalog = &self.shared.catalog;
-        let level = request::level(&head, &bucket)?;
+        let level = request::level(&request_parts, &bucket)?;
         if route.operation == Operation::Scan {
-            return scan::scan((catalog, &bucket), &head, level).await;
+            return scan::scan((catalog, &bucket), &request_parts, level).await;
         }
         let key = request::key(&route.key)?;
-        let base = request::base(&head, &bucket, &key)?;
+        let base = request::base(&request_parts, &bucket, &key)?;
         let target = Target { catalog, bucket: &bucket, key, level };
         match route.operation {
             Operation::Put => {
                 let _permit = self.shared.admission.admit_value(&credential.owner)?;
-                let value = self.body(&head, body, &payload).await?;
+                let value = self.body(&request_parts, body, &payload).await?;
                 // Take the permit only after the body has arrived, so that a slow sender cannot
                 // block object uploads.
                 let _permit = catalog.kv().reserve_body()?;
                 value::put(&target, base, value).await
             }
             Operation::Delete => value::delete(&target, base).await,
-            _ => value::get(&target, &head.headers).await,
+            _ => value::get(&target, &request_parts.headers).await,
         }
     }
 
     /// Reads the value from the request body, and verifies its size and signed hash.
     async fn body(
         &self,
-        head: &RequestParts,
+        request_parts: &RequestParts,
         body: Body,
         payload: &Payload,
     ) -> Result<Bytes, KvError> {
@@ -208,7 +212,7 @@ impl KvFrontend {
             return Err(KvError::new(Kind::NotImplemented, message));
         }
         let content_length =
-            head.header("content-length").and_then(|text| text.parse::<u64>().ok());
+            request_parts.header("content-length").and_then(|text| text.parse::<u64>().ok());
         if content_length.is_some_and(|length| length > max_len as u64) {
             return Err(too_large());
         }

@@ -47,8 +47,8 @@ enum Values {
 }
 
 impl ScanQuery {
-    pub(super) fn parse(head: &RequestParts) -> Result<Self, KvError> {
-        let parameter = |name: &str| head.query.get(name).filter(|text| !text.is_empty());
+    pub(super) fn parse(parts: &RequestParts) -> Result<Self, KvError> {
+        let parameter = |name: &str| parts.query.get(name).filter(|text| !text.is_empty());
         let text = |name: &str| {
             parameter(name).map(|text| Bytes::copy_from_slice(text.as_bytes())).unwrap_or_default()
         };
@@ -172,19 +172,19 @@ struct KeyDocument {
 /// Returns an error if a parameter is invalid or too few replicas respond.
 pub(super) async fn scan(
     (catalog, bucket): (&Catalog, &BucketRecord),
-    head: &RequestParts,
+    parts: &RequestParts,
     level: Level,
 ) -> Result<KvResponse, KvError> {
-    let parse_query = ScanQuery::parse(head)?;
+    let query = ScanQuery::parse(parts)?;
     let scan = KvScan {
-        prefix: parse_query.prefix,
-        delimiter: parse_query.delimiter,
-        from: parse_query.from,
-        max: parse_query.limit,
+        prefix: query.prefix,
+        delimiter: query.delimiter,
+        from: query.from,
+        max: query.limit,
     };
     let page = catalog.kv().scan(bucket, level, &scan).await?;
     let mut served = page.served;
-    let (entries, next) = match parse_query.values {
+    let (entries, next) = match query.values {
         Values::Omitted => (page.entries.iter().map(entry_document).collect(), page.next),
         Values::Included => {
             let (entries, next, degraded) = with_values((catalog, bucket), level, page).await?;

@@ -161,7 +161,7 @@ fn multipart(read: &KvRead) -> KvResponse {
     let boundary = hex::encode(digest.finish());
     let mut body = Vec::new();
     for value in &read.values {
-        let head = format!(
+        let part_headers = format!(
             "--{boundary}\r\ncontent-type: application/octet-stream\r\ncontent-length: {}\r\n\
              x-quorate-dot: {}\r\nx-quorate-stamp: {}\r\nx-quorate-crc32c: {:08x}\r\n\r\n",
             value.value.len(),
@@ -169,7 +169,7 @@ fn multipart(read: &KvRead) -> KvResponse {
             response::format_timestamp(value.stamp),
             value.crc.0
         );
-        body.extend_from_slice(head.as_bytes());
+        body.extend_from_slice(part_headers.as_bytes());
         body.extend_from_slice(&value.value);
         body.extend_from_slice(b"\r\n");
     }

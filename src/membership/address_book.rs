@@ -37,7 +37,7 @@ pub struct PeerRecord {
     #[serde(rename = "l")]
     pub lives: IncarnationRecord,
     /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`].
-    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Unreached::not")]
     pub knows_kept: bool,
     /// The [`facts::REVISION`] that the peer last reported.
     #[serde(rename = "r", default, skip_serializing_if = "is_zero")]
@@ -97,14 +97,22 @@ impl AddressBook {
             if record.is_none() && entries.len() >= ENTRIES_MAX {
                 continue;
             }
-            let mut lives = record.map(|record| record.lives).unwrap_or_default();
+            let mut incarnations = record.map(|record| record.lives).unwrap_or_default();
             let marker =
                 peer.facts.get(facts::ALIVE).and_then(|text| text.parse::<LivenessMarker>().ok());
-            marker.into_iter().for_each(|marker| lives.observe(marker));
+            marker.into_iter().for_each(|marker| incarnations.observe(marker));
             let (node, address) = (peer.node, peer.peer_address);
-            let knows_kept = peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES);
+            let supports_storage_features =
+                peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES);
             let (name, revision) = (name.clone(), facts::revision(&peer.facts));
-            let updated = PeerRecord { node, name, address, lives, knows_kept, revision };
+            let updated = PeerRecord {
+                node,
+                name,
+                address,
+                lives: incarnations,
+                knows_kept: supports_storage_features,
+                revision,
+            };
             if record != Some(&updated) {
                 entries.insert(node, Entry { record: updated, stored: false });
             }

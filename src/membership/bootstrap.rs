@@ -65,9 +65,9 @@ pub struct Membership {
     pub(super) env: MembershipEnvironment,
     pub(super) identity: Mutex<Identity>,
     pub(super) holder: Arc<LayoutHolder>,
-    pub(super) memory: MembershipState,
+    pub(super) state: MembershipState,
     /// The reason why this node must stop, once one is found.
-    pub(super) verdict: watch::Sender<Option<String>>,
+    pub(super) stop_reason: watch::Sender<Option<String>>,
     /// The peers that have confirmed, since startup, that this node's data directory was not rolled
     /// back.
     pub(super) confirmers: Mutex<BTreeSet<NodeId>>,
@@ -90,18 +90,18 @@ impl Membership {
         env: MembershipEnvironment,
         identity: Identity,
         holder: Arc<LayoutHolder>,
-        memory: MembershipState,
+        state: MembershipState,
     ) -> Arc<Self> {
-        for known in memory.book.all() {
+        for record in state.book.all() {
             // Use the last known addresses until gossip reports current ones.
-            env.transport.learn(known.node, known.address);
+            env.transport.learn(record.node, record.address);
         }
         Arc::new(Self {
             env,
             identity: Mutex::new(identity),
             holder,
-            memory,
-            verdict: watch::channel(None).0,
+            state,
+            stop_reason: watch::channel(None).0,
             confirmers: Mutex::default(),
             confirmed: watch::channel(false).0,
             foreign_nodes: Mutex::default(),
@@ -121,14 +121,14 @@ impl Membership {
     /// Returns the stored state of this node and its peers.
     #[must_use]
     pub fn memory(&self) -> &MembershipState {
-        &self.memory
+        &self.state
     }
 
     /// Returns a receiver for the reason why this node must stop. The value is `None` until a
     /// reason is found.
     #[must_use]
     pub fn verdict(&self) -> watch::Receiver<Option<String>> {
-        self.verdict.subscribe()
+        self.stop_reason.subscribe()
     }
 
     /// Returns a receiver that becomes true once a majority of members has confirmed that this
@@ -194,8 +194,8 @@ impl Membership {
     fn name(&self, node: NodeId) -> String {
         let peers = self.env.gossip.peers();
         let published = peers.iter().find(|peer| peer.node == node).map(name_of);
-        let known = || self.memory.book.get(node).map(|known| known.name);
-        published.or_else(known).unwrap_or_else(|| node.short())
+        let record = || self.state.book.get(node).map(|record| record.name);
+        published.or_else(record).unwrap_or_else(|| node.short())
     }
 
     /// Creates and installs the first layout, unless a concurrent request already did.
@@ -443,7 +443,7 @@ impl Membership {
             }
             MembershipRequest::Clock { about } => MembershipReply::Clock {
                 wall: self.env.clock.wall(),
-                remembered: self.memory.book.get(about).map(|known| known.lives),
+                remembered: self.state.book.get(about).map(|record| record.lives),
             },
             MembershipRequest::WhoWas { name, address } => {
                 MembershipReply::Was { recollection: self.look_up_member(&name, address) }

@@ -508,10 +508,10 @@ mod tests {
 
         assert_eq!(unlisted.next(&all), None);
         let left = &all[..2];
-        let called: Vec<_> = (0..3).filter_map(|_| unlisted.next(left)).collect();
-        let place = |id: u8| peer(id).peer_address;
-        assert_eq!(called, [place(3), place(4), place(3)]);
-        assert_eq!(unlisted.next(&all[..3]), Some(place(4)));
+        let contacted: Vec<_> = (0..3).filter_map(|_| unlisted.next(left)).collect();
+        let address_of = |id: u8| peer(id).peer_address;
+        assert_eq!(contacted, [address_of(3), address_of(4), address_of(3)]);
+        assert_eq!(unlisted.next(&all[..3]), Some(address_of(4)));
         assert_eq!(unlisted.next(&all), None);
     }
 

@@ -32,11 +32,11 @@ pub struct Identity {
     pub boot: u32,
     /// Whether the node rejoined under its old ID with an empty data directory and has not
     /// recovered all of its data yet.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
     pub rebuilding: bool,
     /// Whether peers detected that this data directory was rolled back. If set, the node refuses to
     /// start.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
     pub outdated: bool,
 }
 
@@ -192,8 +192,8 @@ mod tests {
 
     #[test]
     fn rolled_back_directory_is_rejected_at_every_start() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(folder.path()).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(directory.path()).unwrap());
         let entropy = OsEntropy::new();
         let identity = Identity::start(&disk, &entropy).unwrap();
         Identity { outdated: true, ..identity }.save(&disk).unwrap();

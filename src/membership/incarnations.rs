@@ -69,17 +69,17 @@ pub struct IncarnationRecord {
 
 impl IncarnationRecord {
     /// Records a marker. Markers from earlier boots are ignored.
-    pub(super) fn observe(&mut self, life_marker: LivenessMarker) {
-        if life_marker.boot < self.boot {
+    pub(super) fn observe(&mut self, marker: LivenessMarker) {
+        if marker.boot < self.boot {
             return;
         }
-        if (life_marker.boot, life_marker.life) != (self.boot, self.life) {
+        if (marker.boot, marker.life) != (self.boot, self.life) {
             self.before = self.before.max(self.alive);
             self.alive = 0;
         }
-        self.boot = life_marker.boot;
-        self.life = life_marker.life;
-        self.alive = self.alive.max(life_marker.alive);
+        self.boot = marker.boot;
+        self.life = marker.life;
+        self.alive = self.alive.max(marker.alive);
     }
 
     /// Returns the highest marker of any incarnation.
@@ -141,17 +141,17 @@ pub(super) enum Rollback {
 /// Returns [`Rollback`] with the evidence if the data directory was rolled back.
 pub(super) fn check_for_rollback(
     own: StartupState,
-    remembered: IncarnationRecord,
+    peer_record: IncarnationRecord,
 ) -> Result<(), Rollback> {
-    let starts = Rollback::BootCounter { own: own.boot, remembered: remembered.boot };
-    if remembered.boot > own.boot {
-        return Err(starts);
+    let boot_mismatch = Rollback::BootCounter { own: own.boot, remembered: peer_record.boot };
+    if peer_record.boot > own.boot {
+        return Err(boot_mismatch);
     }
-    let is_current_incarnation = remembered.boot == own.boot && remembered.life == own.life;
-    if remembered.boot == own.boot && !is_current_incarnation {
-        return Err(starts);
+    let is_current_incarnation = peer_record.boot == own.boot && peer_record.life == own.life;
+    if peer_record.boot == own.boot && !is_current_incarnation {
+        return Err(boot_mismatch);
     }
-    let earlier = if is_current_incarnation { remembered.before } else { remembered.last() };
+    let earlier = if is_current_incarnation { peer_record.before } else { peer_record.last() };
     if earlier > own.found {
         return Err(Rollback::Marker { missing_ms: earlier - own.found });
     }
@@ -164,14 +164,14 @@ mod tests {
 
     use super::{IncarnationRecord, LivenessMarker, Rollback, StartupState, check_for_rollback};
 
-    const fn life_marker(boot: u32, life: u64, alive: u64) -> LivenessMarker {
+    const fn marker(boot: u32, life: u64, alive: u64) -> LivenessMarker {
         LivenessMarker { boot, life, alive }
     }
 
-    fn stored_record(markers: &[LivenessMarker]) -> IncarnationRecord {
-        let mut stored_record = IncarnationRecord::default();
-        markers.iter().for_each(|life_marker| stored_record.observe(*life_marker));
-        stored_record
+    fn peer_record(markers: &[LivenessMarker]) -> IncarnationRecord {
+        let mut peer_record = IncarnationRecord::default();
+        markers.iter().for_each(|marker| peer_record.observe(*marker));
+        peer_record
     }
 
     fn startup_state(boot: u32, life: u64, found: u64) -> StartupState {
@@ -180,20 +180,20 @@ mod tests {
 
     #[test]
     fn ordinary_restart_is_not_a_rollback() {
-        let before = stored_record(&[life_marker(4, 1, 100), life_marker(4, 1, 200)]);
+        let before = peer_record(&[marker(4, 1, 100), marker(4, 1, 200)]);
         check_for_rollback(startup_state(5, 2, 200), before).unwrap();
         // The directory held a marker that gossip had not spread yet.
         check_for_rollback(startup_state(5, 2, 210), before).unwrap();
 
-        let after = stored_record(&[life_marker(4, 1, 200), life_marker(5, 2, 900)]);
+        let after = peer_record(&[marker(4, 1, 200), marker(5, 2, 900)]);
         check_for_rollback(startup_state(5, 2, 210), after).unwrap();
     }
 
     #[test]
     fn lower_boot_counter_is_a_rollback() {
-        let stored_record = stored_record(&[life_marker(9, 1, 100)]);
+        let peer_record = peer_record(&[marker(9, 1, 100)]);
 
-        let found = check_for_rollback(startup_state(5, 2, 100), stored_record);
+        let found = check_for_rollback(startup_state(5, 2, 100), peer_record);
 
         assert_eq!(found, Err(Rollback::BootCounter { own: 5, remembered: 9 }));
     }
@@ -202,7 +202,7 @@ mod tests {
     fn rollback_within_an_incarnation_is_detected_after_a_new_marker() {
         // The snapshot was taken at 150, the node ran until 200, and then it restarted from the
         // snapshot.
-        let after_publishing = stored_record(&[life_marker(4, 1, 200), life_marker(5, 2, 5_000)]);
+        let after_publishing = peer_record(&[marker(4, 1, 200), marker(5, 2, 5_000)]);
 
         assert_eq!(
             check_for_rollback(startup_state(5, 2, 150), after_publishing),
@@ -212,9 +212,9 @@ mod tests {
 
     #[test]
     fn two_incarnations_with_one_boot_counter_are_a_rollback() {
-        let stored_record = stored_record(&[life_marker(5, 1, 100)]);
+        let peer_record = peer_record(&[marker(5, 1, 100)]);
 
-        let found = check_for_rollback(startup_state(5, 2, 100), stored_record);
+        let found = check_for_rollback(startup_state(5, 2, 100), peer_record);
 
         assert_eq!(found, Err(Rollback::BootCounter { own: 5, remembered: 5 }));
     }
@@ -222,30 +222,30 @@ mod tests {
     #[test]
     fn start_seen_by_a_minority_is_recorded() {
         // Without a majority, the node could only republish its last marker.
-        let stored_record = stored_record(&[life_marker(4, 1, 200), life_marker(5, 2, 200)]);
-        check_for_rollback(startup_state(6, 3, 200), stored_record).unwrap();
+        let peer_record = peer_record(&[marker(4, 1, 200), marker(5, 2, 200)]);
+        check_for_rollback(startup_state(6, 3, 200), peer_record).unwrap();
 
-        let found = check_for_rollback(startup_state(5, 3, 200), stored_record);
+        let found = check_for_rollback(startup_state(5, 3, 200), peer_record);
 
         assert_eq!(found, Err(Rollback::BootCounter { own: 5, remembered: 5 }));
     }
 
     #[test]
     fn isolated_restarts_do_not_hide_a_rollback() {
-        let stored_record = stored_record(&[life_marker(4, 1, 200), life_marker(9, 2, 900)]);
+        let peer_record = peer_record(&[marker(4, 1, 200), marker(9, 2, 900)]);
 
         // Ten starts after the snapshot, the boot counter exceeds any value that peers have seen.
-        let found = check_for_rollback(startup_state(14, 3, 200), stored_record);
+        let found = check_for_rollback(startup_state(14, 3, 200), peer_record);
 
         assert_eq!(found, Err(Rollback::Marker { missing_ms: 700 }));
     }
 
     #[test]
     fn rollback_is_detected_after_a_rebuild() {
-        let before = stored_record(&[life_marker(5, 1, 100)]);
+        let before = peer_record(&[marker(5, 1, 100)]);
         check_for_rollback(startup_state(1_006, 7, 60_100), before).unwrap();
 
-        let after = stored_record(&[life_marker(5, 1, 100), life_marker(1_006, 7, 70_000)]);
+        let after = peer_record(&[marker(5, 1, 100), marker(1_006, 7, 70_000)]);
         let found = check_for_rollback(startup_state(1_007, 8, 60_100), after);
 
         assert_eq!(found, Err(Rollback::Marker { missing_ms: 9_900 }));
@@ -254,9 +254,9 @@ mod tests {
     proptest! {
         #[test]
         fn marker_round_trips_through_text(boot: u32, life: u64, alive: u64, text: String) {
-            let sign = life_marker(boot, life, alive);
+            let original = marker(boot, life, alive);
 
-            prop_assert_eq!(sign.to_string().parse(), Ok(sign));
+            prop_assert_eq!(original.to_string().parse(), Ok(original));
             prop_assert!(text.parse::<LivenessMarker>().is_err() || text.contains('.'));
         }
 
@@ -266,11 +266,11 @@ mod tests {
         ) {
             // The markers of each boot are above all markers of earlier boots.
             let markers = markers.iter().map(|(boot, at)| {
-                life_marker(*boot, u64::from(*boot), u64::from(*boot) * 100 + at)
+                marker(*boot, u64::from(*boot), u64::from(*boot) * 100 + at)
             });
-            let memory = stored_record(&markers.collect::<Vec<_>>());
+            let record = peer_record(&markers.collect::<Vec<_>>());
 
-            prop_assert!(check_for_rollback(startup_state(4, 4, 400), memory).is_ok());
+            prop_assert!(check_for_rollback(startup_state(4, 4, 400), record).is_ok());
         }
     }
 }

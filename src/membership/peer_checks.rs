@@ -60,12 +60,12 @@ impl Membership {
         // them.
         let mut responses = responses.into_iter().flatten();
         if let Some(reason) =
-            responses.find_map(|(peer, remembered)| self.check_peer_record(&peer, remembered))
+            responses.find_map(|(peer, record)| self.check_peer_record(&peer, record))
         {
             self.stop_for_rollback(reason).await;
         }
         let is_newly_confirmed = self.confirm_data_directory();
-        self.memory.book.note(me, &peers);
+        self.state.book.note(me, &peers);
         if (is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER))
             && let Err(error) = self.save_and_publish_marker().await
         {
@@ -94,8 +94,8 @@ impl Membership {
         let elapsed = u64::try_from(now.since(sent.1).as_millis()).unwrap_or(u64::MAX);
         let received = UnixMillis(sent.0.0.saturating_add(elapsed));
         let ahead = clock_offset(sent.0, received, wall);
-        let first = self.memory.clocks.ahead(peer.node, now).is_none();
-        self.memory.clocks.note(peer.node, ahead, (received, now));
+        let first = self.state.clocks.ahead(peer.node, now).is_none();
+        self.state.clocks.note(peer.node, ahead, (received, now));
         if first && u128::from(ahead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis() {
             let name = peer.facts.get(facts::NAME);
             tracing::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");
@@ -108,10 +108,10 @@ impl Membership {
     fn check_peer_record(
         &self,
         peer: &PeerState,
-        remembered: Option<IncarnationRecord>,
+        record: Option<IncarnationRecord>,
     ) -> Option<String> {
-        let checked = remembered
-            .map_or(Ok(()), |remembered| check_for_rollback(self.memory.awakening, remembered));
+        let checked =
+            record.map_or(Ok(()), |record| check_for_rollback(self.state.awakening, record));
         let Err(rollback) = checked else {
             if !*self.confirmed.borrow() {
                 self.confirmers.lock().insert(peer.node);
@@ -128,14 +128,14 @@ impl Membership {
     /// Marks the data directory as rolled back and signals the node to stop. The mark is durable,
     /// because a supervisor may restart the node.
     async fn stop_for_rollback(&self, reason: String) {
-        if self.verdict.borrow().is_some() {
+        if self.stop_reason.borrow().is_some() {
             return;
         }
         tracing::error!(%reason, "detected a rolled-back data directory; stopping the node");
         if let Err(error) = self.change_identity(|identity| identity.outdated = true).await {
             tracing::error!(%error, "failed to mark the data directory as rolled back");
         }
-        self.verdict.send_replace(Some(reason));
+        self.stop_reason.send_replace(Some(reason));
     }
 
     /// Confirms the data directory once a majority of members, counting this node, has found no
@@ -147,7 +147,7 @@ impl Membership {
         let members = layout.members();
         let agree = members.iter().filter(|member| confirmers.contains(&member.node)).count() + 1;
         agree >= majority(members.len())
-            && self.verdict.borrow().is_none()
+            && self.stop_reason.borrow().is_none()
             && self.confirmed.send_if_modified(|confirmed| !std::mem::replace(confirmed, true))
     }
 
@@ -156,21 +156,21 @@ impl Membership {
     /// the next start. After the first peer's check, the old marker is republished so that peers
     /// record this start.
     async fn save_and_publish_marker(&self) -> Result<(), StoreError> {
-        let is_rolled_back = self.verdict.borrow().is_some();
+        let is_rolled_back = self.stop_reason.borrow().is_some();
         let is_confirmed = *self.confirmed.borrow() && !is_rolled_back;
         let is_compared = !self.confirmers.lock().is_empty() && !is_rolled_back;
-        let (signs, book) = (Arc::clone(&self.memory.signs), Arc::clone(&self.memory.book));
+        let (markers, book) = (Arc::clone(&self.state.signs), Arc::clone(&self.state.book));
         let wall = self.env.clock.wall().0;
         let marker_time = blocking(&self.env.tasks, move || {
             book.save()?;
             match is_confirmed {
-                true => signs.give(wall).map(Some),
-                false => Ok(is_compared.then(|| signs.last())),
+                true => markers.give(wall).map(Some),
+                false => Ok(is_compared.then(|| markers.last())),
             }
         });
         let marker_time = marker_time.await.unwrap_or(Err(StoreError::Stopping))?;
         let Some(alive) = marker_time else { return Ok(()) };
-        let StartupState { boot, life, .. } = self.memory.awakening;
+        let StartupState { boot, life, .. } = self.state.awakening;
         let marker = LivenessMarker { boot, life, alive };
         self.env.gossip.publish(facts::ALIVE, marker.to_string());
         Ok(())
@@ -179,10 +179,10 @@ impl Membership {
     /// Logs an error once for each node that has this cluster's secret but belongs to another
     /// cluster.
     fn log_foreign_nodes(&self, peers: &[PeerState]) {
-        let strangers = self.strangers_among(peers);
-        let now: BTreeSet<NodeId> = strangers.iter().map(|peer| peer.node).collect();
+        let foreign_peers = self.strangers_among(peers);
+        let now: BTreeSet<NodeId> = foreign_peers.iter().map(|peer| peer.node).collect();
         let before = std::mem::replace(&mut *self.foreign_nodes.lock(), now);
-        for peer in strangers.into_iter().filter(|peer| !before.contains(&peer.node)) {
+        for peer in foreign_peers.into_iter().filter(|peer| !before.contains(&peer.node)) {
             let theirs = peer.facts.get(facts::CLUSTER);
             let name = peer.facts.get(facts::NAME);
             let address = peer.peer_address;

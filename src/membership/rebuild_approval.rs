@@ -66,8 +66,8 @@ impl Membership {
         if node == own || peer.is_some_and(|peer| peer.liveness == Liveness::Up) {
             return Err(ApprovalError::Running);
         }
-        self.memory.book.note(own, &peers);
-        let known = self.memory.book.get(node).ok_or(ApprovalError::Unknown)?;
+        self.state.book.note(own, &peers);
+        let known = self.state.book.get(node).ok_or(ApprovalError::Unknown)?;
         let approval = Approval {
             boot: known.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
             expires: deadline_in(&*self.env.clock, REBUILD_APPROVAL_LIFETIME),

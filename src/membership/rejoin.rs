@@ -89,26 +89,26 @@ pub enum PreviousIdentity {
 /// Combines the peers' responses into one result.
 #[must_use]
 pub fn resolve_previous_identity(responses: &[MemberLookup]) -> PreviousIdentity {
-    let mut known: Option<FormerMember> = None;
+    let mut merged: Option<FormerMember> = None;
     for member in responses.iter().filter_map(|response| response.member.as_ref()) {
-        match &mut known {
-            None => known = Some(member.clone()),
-            Some(known) if (known.node, known.cluster) != (member.node, member.cluster) => {
-                return PreviousIdentity::Disputed(known.node, member.node);
+        match &mut merged {
+            None => merged = Some(member.clone()),
+            Some(merged) if (merged.node, merged.cluster) != (member.node, member.cluster) => {
+                return PreviousIdentity::Disputed(merged.node, member.node);
             }
-            Some(known) => {
-                known.boot = known.boot.max(member.boot);
-                known.alive = known.alive.max(member.alive);
+            Some(merged) => {
+                merged.boot = merged.boot.max(member.boot);
+                merged.alive = merged.alive.max(member.alive);
                 if member.liveness == Liveness::Up {
-                    known.liveness = Liveness::Up;
+                    merged.liveness = Liveness::Up;
                 }
             }
         }
     }
-    match known {
+    match merged {
         None => PreviousIdentity::New,
-        Some(known) if known.liveness == Liveness::Up => PreviousIdentity::StillUp,
-        Some(known) => PreviousIdentity::Member(known),
+        Some(merged) if merged.liveness == Liveness::Up => PreviousIdentity::StillUp,
+        Some(merged) => PreviousIdentity::Member(merged),
     }
 }
 
@@ -118,10 +118,10 @@ fn find_by_name<'a>(
     name: &str,
     address: SocketAddr,
 ) -> Option<&'a PeerRecord> {
-    let mut same_name = members.iter().filter(|known| known.name == name);
+    let mut same_name = members.iter().filter(|record| record.name == name);
     match (same_name.next(), same_name.next()) {
         (only, None) => only,
-        _ => members.iter().find(|known| known.name == name && known.address == address),
+        _ => members.iter().find(|record| record.name == name && record.address == address),
     }
 }
 
@@ -148,29 +148,29 @@ impl Membership {
     pub(super) fn look_up_member(&self, name: &str, address: SocketAddr) -> MemberLookup {
         let Some(layout) = self.holder().current() else { return MemberLookup::default() };
         let (me, peers) = (self.identity().node, self.gossip().peers());
-        self.memory.book.note(me, &peers);
+        self.state.book.note(me, &peers);
         let mut lookup = MemberLookup::default();
-        let mut members = self.memory.book.all();
-        members.retain(|known| layout.member(known.node).is_some());
+        let mut members = self.state.book.all();
+        members.retain(|record| layout.member(record.node).is_some());
         // This node is not in its own address book, but it may have the same name.
         let mut own = peers.iter().filter(|peer| peer.node == me);
         let is_shared = own.any(|peer| peer.facts.get(facts::NAME).is_some_and(|own| own == name));
         let matching = find_by_name(&members, name, address)
-            .filter(|known| !is_shared || known.address == address)
-            .map(|known| known.node);
-        for known in &members {
-            let peer = peers.iter().find(|peer| peer.node == known.node);
-            if matching != Some(known.node) {
-                lookup.others.push(known.address);
+            .filter(|record| !is_shared || record.address == address)
+            .map(|record| record.node);
+        for record in &members {
+            let peer = peers.iter().find(|peer| peer.node == record.node);
+            if matching != Some(record.node) {
+                lookup.others.push(record.address);
                 continue;
             }
             lookup.member = Some(FormerMember {
                 cluster: layout.cluster(),
-                node: known.node,
+                node: record.node,
                 // Gossip may know the boot counter of a node that never published a liveness
                 // marker.
-                boot: known.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
-                alive: known.lives.last(),
+                boot: record.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
+                alive: record.lives.last(),
                 liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             });
         }

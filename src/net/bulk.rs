@@ -214,23 +214,23 @@ impl BulkReceiver for Receiver {
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
         self.piece().await.map_err(|error| match &error {
             PieceError::Peer(error) => error.clone(),
-            PieceError::Inlet(StreamReadError::Stream(ReadError::Reset(_))) => {
+            PieceError::Read(StreamReadError::Stream(ReadError::Reset(_))) => {
                 self.link.lost("the peer aborted the transfer")
             }
-            PieceError::Inlet(error) => self.link.map_read_error(error),
+            PieceError::Read(error) => self.link.map_read_error(error),
         })
     }
 }
 
 /// Error from reading the next piece.
 enum PieceError {
-    Inlet(StreamReadError),
+    Read(StreamReadError),
     Peer(PeerError),
 }
 
 impl From<StreamReadError> for PieceError {
     fn from(error: StreamReadError) -> Self {
-        Self::Inlet(error)
+        Self::Read(error)
     }
 }
 

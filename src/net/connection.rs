@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quinn::Connection;
 use tokio::sync::{mpsc, oneshot};
 
-use super::connection_manager::{ConnectionManager, canonical};
+use super::connection_manager::{ConnectionManager, canonical_address};
 use super::endpoint::ConnectionClass;
 use super::frame::{FrameKind, Header};
 use super::metrics;
@@ -202,7 +202,7 @@ impl PeerConnection {
     /// Closes the connection because of a protocol violation by the peer.
     pub(super) fn close_on_violation(&self, error: &dyn std::fmt::Display) {
         metrics::record_rejection("violation");
-        let (peer, address) = (self.node(), canonical(self.connection.remote_address()));
+        let (peer, address) = (self.node(), canonical_address(self.connection.remote_address()));
         tracing::warn!(%peer, %address, %error, "connection closed after a protocol violation by the peer");
         self.connection.close(code::VIOLATION, error.to_string().as_bytes());
     }

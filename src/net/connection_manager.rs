@@ -187,7 +187,7 @@ impl ConnectionManager {
             return Err("the peer certificate contains no node id".to_owned());
         };
         let peer = self.peer(node);
-        let remote = canonical(connection.remote_address());
+        let remote = canonical_address(connection.remote_address());
         self.clear_mismatch(remote);
         if peer.address().is_none() {
             peer.set_address(remote);
@@ -221,7 +221,7 @@ impl ConnectionManager {
     pub(super) fn on_connection_closed(&self, link: &PeerConnection) {
         link.fail_pending();
         link.peer.route(link.class).remove_closed();
-        let remote = canonical(link.connection.remote_address());
+        let remote = canonical_address(link.connection.remote_address());
         // Remove the address if the peer dialled from a port other than its listen port. Also
         // remove peers that were never registered. For example, a node with an empty data directory
         // connects under a new id on each start in order to look up its previous identity.
@@ -259,7 +259,7 @@ impl ConnectionManager {
             None => return format!("cannot connect to UDP address {address}: {error}"),
         };
         metrics::record_rejection("handshake");
-        if self.handshake_warnings.due(self.clock.monotonic()) {
+        if self.handshake_warnings.should_log(self.clock.monotonic()) {
             tracing::warn!(%address, %reason, "peer connection rejected");
         }
         reason
@@ -294,7 +294,7 @@ fn classify_handshake_failure(error: &ConnectionError) -> Option<HandshakeFailur
 /// Converts an IPv4-mapped address to plain IPv4, the form that the rest of the cluster uses. A
 /// socket bound to `[::]` reports 10.0.0.2 as `::ffff:10.0.0.2`. Quinn converts the address back
 /// when it dials.
-pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
+pub(super) fn canonical_address(mut address: SocketAddr) -> SocketAddr {
     // Replace only the IP, because a link-local address is unreachable without its scope id.
     address.set_ip(address.ip().to_canonical());
     address
@@ -312,12 +312,12 @@ pub(super) struct WarningLimiter {
 }
 
 impl WarningLimiter {
-    pub(super) fn due(&self, now: Monotonic) -> bool {
+    pub(super) fn should_log(&self, now: Monotonic) -> bool {
         let mut last = self.last.lock();
-        let due = last.is_none_or(|last| now.since(last) >= WARNING_INTERVAL);
-        if due {
+        let should_log = last.is_none_or(|last| now.since(last) >= WARNING_INTERVAL);
+        if should_log {
             *last = Some(now);
         }
-        due
+        should_log
     }
 }

@@ -188,9 +188,9 @@ mod tests {
     use std::time::Duration;
 
     fn headers() -> impl Strategy<Value = Header> {
-        let facts = (any::<u64>(), any::<u32>(), any::<u64>(), any::<u64>());
+        let fields = (any::<u64>(), any::<u32>(), any::<u64>(), any::<u64>());
         let lengths = (0..=FRAME_BYTES_MAX as u32, 0..=FRAME_BYTES_MAX as u32);
-        (0..FrameKind::ALL.len(), any::<u8>(), facts, lengths).prop_map(
+        (0..FrameKind::ALL.len(), any::<u8>(), fields, lengths).prop_map(
             |(kind, service, (id, millis, layout_version, hybrid_time), (body, attachment))| {
                 Header {
                     kind: FrameKind::ALL[kind],

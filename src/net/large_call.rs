@@ -152,15 +152,15 @@ impl LargeCallResponder<'_> {
     ///
     /// # Errors
     /// Returns [`HandlerError::Failed`] if the response exceeds [`LARGE_CALL_BYTES_MAX`].
-    pub async fn answer(self, answer: Message) -> Result<(), HandlerError> {
+    pub async fn answer(self, response: Message) -> Result<(), HandlerError> {
         let Self { clock, deadline, mut sender, _permit } = self;
-        let Some(lengths) = encode_lengths(&answer) else {
+        let Some(lengths) = encode_lengths(&response) else {
             let reason = format!("the response exceeds {LARGE_CALL_BYTES_MAX} bytes");
             return Err(HandlerError::Failed(reason));
         };
         let sending = async {
             sender.send(lengths).await?;
-            send(&mut *sender, &answer).await
+            send(&mut *sender, &response).await
         };
         if let Some(Err(error)) = timeout_at(clock, deadline, sending).await {
             tracing::debug!(%error, "failed to send a large response");

@@ -59,16 +59,17 @@ fn header(kind: FrameKind, length: u32) -> Header {
 }
 
 async fn connect(from: &QuicTransport, to: &QuicTransport) -> (Arc<ConnectionManager>, Connection) {
-    let hub = Arc::clone(&from.manager);
+    let manager = Arc::clone(&from.manager);
     let target = DialTarget::AnyNode(to.local_address().unwrap());
-    let connection = hub.dial(target, ConnectionClass::Control).await.unwrap().connection.clone();
-    (hub, connection)
+    let connection =
+        manager.dial(target, ConnectionClass::Control).await.unwrap().connection.clone();
+    (manager, connection)
 }
 
 /// Writes `bytes` on a new stream and asserts that the other node closes the connection.
 async fn expect_violation(bytes: &[u8], direction: StreamDirection) {
     let (hostile, victim) = (node(1), node(2));
-    let (hub, connection) = connect(&hostile, &victim).await;
+    let (manager, connection) = connect(&hostile, &victim).await;
 
     let mut stream = match direction {
         StreamDirection::Bidirectional => connection.open_bi().await.unwrap().0,
@@ -76,8 +77,8 @@ async fn expect_violation(bytes: &[u8], direction: StreamDirection) {
     };
     stream.write_all(bytes).await.unwrap();
 
-    let deadline = deadline_in(&*hub.clock, Duration::from_secs(3));
-    let closed = timeout_at(&*hub.clock, deadline, connection.closed()).await;
+    let deadline = deadline_in(&*manager.clock, Duration::from_secs(3));
+    let closed = timeout_at(&*manager.clock, deadline, connection.closed()).await;
     let Some(ConnectionError::ApplicationClosed(closed)) = closed else {
         panic!("{bytes:?} did not close the connection: {closed:?}");
     };
@@ -129,7 +130,7 @@ async fn large_request_on_lane_closes_connection() {
 #[tokio::test]
 async fn unsolicited_responses_are_discarded() {
     let (hostile, victim) = (node(1), node(2));
-    let (_hub, connection) = connect(&hostile, &victim).await;
+    let (_manager, connection) = connect(&hostile, &victim).await;
 
     for _ in 0..300 {
         let mut stream = connection.open_uni().await.unwrap();
@@ -154,7 +155,7 @@ async fn handshake_burst_does_not_block_peer() {
         diallers.push((dialler, dialing.unwrap()));
     }
 
-    let (_hub, connection) = connect(&first, &second).await;
+    let (_manager, connection) = connect(&first, &second).await;
 
     assert!(connection.close_reason().is_none());
 }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::bulk::outbound_stream;
 use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{
-    ConnectionManager, GossipPacket, PeerTable, WarningLimiter, canonical,
+    ConnectionManager, GossipPacket, PeerTable, WarningLimiter, canonical_address,
 };
 use super::endpoint::{ConnectionClass, QuicLimits, open};
 use super::error::NetError;
@@ -70,7 +70,7 @@ impl QuicTransport {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         tasks: Arc<dyn Tasks>,
-        facts: Arc<dyn FrameMetadata>,
+        metadata: Arc<dyn FrameMetadata>,
     ) -> Result<Arc<Self>, NetError> {
         let ids = entropy.fork("connection ids");
         let endpoint =
@@ -85,7 +85,7 @@ impl QuicTransport {
             clock,
             entropy,
             tasks,
-            metadata: facts,
+            metadata,
             handler: RwLock::new(None),
             gossip,
             peer_table: Mutex::new(PeerTable::default()),
@@ -128,7 +128,7 @@ impl QuicTransport {
             return;
         }
         // Connections are indexed by canonical address, which may differ from the configured form.
-        let address = canonical(address);
+        let address = canonical_address(address);
         match self.manager.control_connection_at(address) {
             Some(link) => send_gossip_on(&link, message),
             None => self.start_dial(address),
@@ -169,7 +169,8 @@ impl QuicTransport {
             .route(ConnectionClass::Control)
             .live()
             .map(|link| link.connection.remote_address());
-        let Some(address) = connected_address.map(canonical).or_else(|| entry.address()) else {
+        let Some(address) = connected_address.map(canonical_address).or_else(|| entry.address())
+        else {
             return Err(unreachable("its address is not known yet"));
         };
         let target = DialTarget::Node(peer, address);
@@ -399,7 +400,7 @@ async fn accept(manager: Arc<ConnectionManager>) {
 }
 
 async fn accept_connection(manager: Arc<ConnectionManager>, incoming: Incoming) {
-    let address = canonical(incoming.remote_address());
+    let address = canonical_address(incoming.remote_address());
     let deadline = manager.clock.monotonic() + manager.limits.idle_timeout;
     let purpose = ConnectionPurpose::from_initial_cid(&incoming.orig_dst_cid());
     let accepted = with_connection_class(purpose.class(), || {

@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::bulk::serve_bulk;
 use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame, write_frames};
-use super::connection_manager::{GossipPacket, canonical};
+use super::connection_manager::{GossipPacket, canonical_address};
 use super::frame::{FRAME_BYTES_MAX, FrameKind, Header};
 use super::metrics;
 use super::stream::{
@@ -55,7 +55,7 @@ async fn accept_datagrams(link: &Arc<PeerConnection>) {
 
 fn receive_gossip(link: &PeerConnection, message: Bytes) {
     metrics::record_received(message.len());
-    let (peer, address) = (link.node(), canonical(link.connection.remote_address()));
+    let (peer, address) = (link.node(), canonical_address(link.connection.remote_address()));
     // Drop the message if the queue is full. The next gossip round repeats the information.
     if link.manager.gossip.try_send(GossipPacket { peer, address, message }).is_err() {
         metrics::record_rejection("gossip");

@@ -31,15 +31,15 @@ impl SilenceDetector {
     /// Returns whether the peer is silent at `now`. `packets_received` is the total number of
     /// packets received from the peer. A silent peer remains silent until that number changes.
     pub fn judge(&self, packets_received: u64, now: Monotonic) -> bool {
-        let mut watch = self.0.lock();
+        let mut last = self.0.lock();
         let fresh = Observation { packets_received, since: now, polled_at: now, is_silent: false };
-        let previous = watch.filter(|watch| {
-            watch.packets_received == packets_received
-                && (watch.is_silent || now.since(watch.polled_at) <= SILENCE_POLL_INTERVAL * 2)
+        let previous = last.filter(|last| {
+            last.packets_received == packets_received
+                && (last.is_silent || now.since(last.polled_at) <= SILENCE_POLL_INTERVAL * 2)
         });
         let mut current = Observation { polled_at: now, ..previous.unwrap_or(fresh) };
         current.is_silent |= now.since(current.since) >= SILENCE_TIMEOUT;
-        *watch = Some(current);
+        *last = Some(current);
         current.is_silent
     }
 }
@@ -59,9 +59,9 @@ mod tests {
     fn peer_is_silent_when_no_packets_arrive_while_polled() {
         let silence = SilenceDetector::default();
 
-        let current: Vec<bool> = (0..8).map(|step| silence.judge(7, at(step * 200))).collect();
+        let results: Vec<bool> = (0..8).map(|step| silence.judge(7, at(step * 200))).collect();
 
-        assert_eq!(current, [false, false, false, false, false, false, true, true]);
+        assert_eq!(results, [false, false, false, false, false, false, true, true]);
         assert!(silence.judge(7, at(60_000)), "the peer stays silent until a packet arrives");
         assert!(!silence.judge(8, at(60_200)));
     }

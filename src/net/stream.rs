@@ -110,18 +110,18 @@ impl StreamWriter {
     /// window is full. It is not cancel-safe: after a cancelled call, the writer must be dropped.
     pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), BulkTcpError> {
         if let WriteTransport::Quic(stream) = &mut self.transport {
-            let chosen = |link| Some((link, BulkTcpWriter::try_reserve(link, chunks)?));
-            let Some((link, chosen)) = self.redirect_via.as_ref().and_then(chosen) else {
+            let reserved = |link| Some((link, BulkTcpWriter::try_reserve(link, chunks)?));
+            let Some((link, reserved)) = self.redirect_via.as_ref().and_then(reserved) else {
                 return Ok(stream.write_all_chunks(chunks).await?);
             };
-            stream.write_all(&chosen.redirect_marker()).await?;
+            stream.write_all(&reserved.redirect_marker()).await?;
             if let WriteTransport::Quic(stream) =
                 replace(&mut self.transport, WriteTransport::Ended)
             {
                 self.transport = WriteTransport::Tcp(Box::new(BulkTcpWriter::new(
                     Arc::clone(link),
                     stream,
-                    chosen,
+                    reserved,
                 )));
             }
         }

@@ -76,14 +76,14 @@ async fn detect_local_address(config: &Config, peers: &[SocketAddr]) -> anyhow::
     if all_peers_are_local || (config.cluster.expect == 1 && config.cluster.peers.is_empty()) {
         return Ok(sources.first().copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
     }
-    let machine = uname().nodename().to_string_lossy().into_owned();
+    let host_name = uname().nodename().to_string_lossy().into_owned();
     let listen = config.peer.listen;
-    let found = tokio::net::lookup_host((machine.as_str(), listen.port())).await;
+    let found = tokio::net::lookup_host((host_name.as_str(), listen.port())).await;
     let found =
         found.into_iter().flatten().filter(|local| !local.ip().to_canonical().is_loopback());
     preferred_address(found, listen).map(|local| local.ip()).with_context(|| {
         format!(
-            "cannot detect this node's address: no peer can be resolved, and '{machine}' does \
+            "cannot detect this node's address: no peer can be resolved, and '{host_name}' does \
              not resolve to a usable address; set peer.advertise \
              (QUORATE_PEER__ADVERTISE=HOST:{})",
             listen.port()
@@ -173,26 +173,26 @@ mod tests {
         let mut config = Config::default();
         config.cluster.peers = vec!["127.0.0.1:9012".parse().unwrap()];
 
-        let (among_neighbours, _) = resolve_addresses(&config, None).await.unwrap();
+        let (with_local_peer, _) = resolve_addresses(&config, None).await.unwrap();
         config.cluster.peers.clear();
         config.cluster.expect = 1;
         let (alone, _) = resolve_addresses(&config, None).await.unwrap();
 
-        assert_eq!(among_neighbours.to_string(), "127.0.0.1:9002");
+        assert_eq!(with_local_peer.to_string(), "127.0.0.1:9002");
         assert_eq!(alone.to_string(), "127.0.0.1:9002");
     }
 
     #[test]
     fn loopback_address_is_allowed_only_with_local_peers() {
-        let hidden = |local: &str, peers: &[&str]| {
+        let is_unreachable = |local: &str, peers: &[&str]| {
             let peers: Vec<SocketAddr> = peers.iter().map(|peer| peer.parse().unwrap()).collect();
             is_unreachable_loopback(local.parse().unwrap(), &peers)
         };
 
-        assert!(hidden("127.0.1.1:9002", &["127.0.1.1:9002", "192.0.2.2:9002"]));
-        assert!(hidden("[::1]:9002", &["[2001:db8::2]:9002"]));
-        assert!(!hidden("127.0.0.1:9002", &["127.0.0.1:9012", "[::1]:9022"]));
-        assert!(!hidden("127.0.0.1:9002", &[]));
-        assert!(!hidden("192.0.2.1:9002", &["127.0.0.1:9002", "192.0.2.2:9002"]));
+        assert!(is_unreachable("127.0.1.1:9002", &["127.0.1.1:9002", "192.0.2.2:9002"]));
+        assert!(is_unreachable("[::1]:9002", &["[2001:db8::2]:9002"]));
+        assert!(!is_unreachable("127.0.0.1:9002", &["127.0.0.1:9012", "[::1]:9022"]));
+        assert!(!is_unreachable("127.0.0.1:9002", &[]));
+        assert!(!is_unreachable("192.0.2.1:9002", &["127.0.0.1:9002", "192.0.2.2:9002"]));
     }
 }

@@ -31,8 +31,12 @@ pub(super) struct ConsoleHandlers {
 
 /// Creates the handlers. Both ports share one console, so that the session limits apply to the
 /// whole node.
-pub(super) fn handlers(config: &Config, node: &Node, apis: ConsoleBackends<'_>) -> ConsoleHandlers {
-    let ConsoleBackends { admin, admin_token, s3 } = apis;
+pub(super) fn handlers(
+    config: &Config,
+    node: &Node,
+    backends: ConsoleBackends<'_>,
+) -> ConsoleHandlers {
+    let ConsoleBackends { admin, admin_token, s3 } = backends;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),

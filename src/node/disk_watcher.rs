@@ -25,7 +25,7 @@ use crate::env::{NextStep, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::store::{DiskSpace, StoreError};
 
-use super::fullness::{FullDiskDetector, Usage};
+use super::full_disk_detector::{FullDiskDetector, Usage};
 use super::start::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -84,10 +84,10 @@ impl Node {
     /// Returns the worker that checks the disks periodically and publishes their state.
     pub(super) fn disk_watcher(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, Option<DiskState>, FullDiskDetector)> =
-            |(node, previous, fullness)| {
+            |(node, previous, detector)| {
                 async move {
                     let node = node.upgrade()?;
-                    let state = node.check_disk(fullness);
+                    let state = node.check_disk(detector);
                     if previous.replace(state) != Some(state) {
                         node.membership.gossip().publish(facts::DISK, state.name().to_owned());
                         record_state_change(state);
@@ -114,7 +114,7 @@ impl Node {
 
     /// Returns the directory that recently rejected a client write, unless space has been freed
     /// since.
-    fn recently_full(&self, fullness: &mut FullDiskDetector) -> Option<PathBuf> {
+    fn recently_full(&self, detector: &mut FullDiskDetector) -> Option<PathBuf> {
         let segments = self.blobs.segments();
         let DiskSpace { free, total } = segments.space().ok()?;
         let stats = segments.figures();
@@ -122,16 +122,16 @@ impl Node {
         let usage =
             Usage { occupied: total.saturating_sub(free).saturating_sub(reclaimable), total };
         let now = self.seams.clock.monotonic();
-        fullness.observe(segments.take_rejection(), usage, now).map(Path::to_owned)
+        detector.observe(segments.take_rejection(), usage, now).map(Path::to_owned)
     }
 
-    fn check_disk(&self, fullness: &mut FullDiskDetector) -> DiskState {
+    fn check_disk(&self, detector: &mut FullDiskDetector) -> DiskState {
         let segments = self.blobs.segments();
         let measured = segments.measure_headroom();
         self.refresh_disk_state();
         let space_check = measured.and_then(|()| segments.check_room_for_rows(0));
         let space_check = space_check.and_then(|()| segments.check_headroom(0));
-        let rejected = self.recently_full(fullness);
+        let rejected = self.recently_full(detector);
         let space_check =
             space_check.and(rejected.map_or(Ok(()), |path| Err(StoreError::Full { path })));
         let directory = match &space_check {

@@ -15,7 +15,7 @@ use crate::env::metrics::gauges;
 use crate::store::{DiskCondition, DiskDetails, DiskDirectories};
 use crate::types::ByteCount;
 
-use super::admin::health::disks::worst_disk_fact;
+use super::admin::health::disks::worst_disk_gossip_value;
 use super::config::Node as NodeConfig;
 use super::start::Node;
 
@@ -57,10 +57,10 @@ pub(super) fn normalized_path(directory: &Path) -> String {
 /// Returns the configured disk directories. If `node.disks` refers to the data directory by a
 /// different path, that path is used for both.
 pub(super) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
-    let real = |directory: &Path| std::fs::canonicalize(directory).ok();
+    let canonical = |directory: &Path| std::fs::canonicalize(directory).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| normalized_path(disk)).collect();
-    let home = real(&configured.data_dir);
-    let is_home = |name: &&String| home.is_some() && real(Path::new(name)) == home;
+    let home = canonical(&configured.data_dir);
+    let is_home = |name: &&String| home.is_some() && canonical(Path::new(name)) == home;
     let home = named.iter().find(is_home).cloned();
     DiskDirectories { home: home.unwrap_or_else(|| normalized_path(&configured.data_dir)), named }
 }
@@ -119,8 +119,8 @@ impl Node {
         let limit =
             Some(self.capacity().0).filter(|limit| *limit > 0 && settings.capacity_is_limit);
         disks.limit_to(limit);
-        let (used, facts) = (disks.capacity_use(), disks.facts());
-        update_metrics(&facts);
+        let (used, details) = (disks.capacity_use(), disks.facts());
+        update_metrics(&details);
         if let Some(used) = used {
             set(&CAPACITY_USAGE, &["held"], used.held);
             set(&CAPACITY_USAGE, &["most"], used.most);
@@ -133,7 +133,7 @@ impl Node {
         };
         if is_capacity_absolute || disks.are_several() {
             self.membership.gossip().publish(CAPACITY_STATE, capacity_state.to_owned());
-            self.membership.gossip().publish(WORST_DISK, worst_disk_fact(&facts));
+            self.membership.gossip().publish(WORST_DISK, worst_disk_gossip_value(&details));
         }
     }
 }
@@ -150,10 +150,10 @@ mod tests {
         std::os::unix::fs::symlink(&data_dir, &link).unwrap();
         let disks = vec!["/not//there/".into(), link.clone()];
 
-        let disk_directories =
+        let directories =
             disk_directories(&NodeConfig { data_dir, disks, ..NodeConfig::default() });
 
-        assert_eq!(disk_directories.home, link.to_str().unwrap());
-        assert_eq!(disk_directories.named, ["/not/there", disk_directories.home.as_str()]);
+        assert_eq!(directories.home, link.to_str().unwrap());
+        assert_eq!(directories.named, ["/not/there", directories.home.as_str()]);
     }
 }

@@ -10,34 +10,35 @@ use super::config::Node as NodeConfig;
 use super::start::StoredState;
 
 /// Logs each configured setting that differs from the layout, with the command that applies it.
-pub(super) fn warn_about_overrides(configured: &NodeConfig, foundation: &StoredState) {
-    let layout = foundation.holder.current();
-    let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
-    for change in member.map(|member| overridden_settings(configured, member)).unwrap_or_default() {
-        tracing::warn!("{change}");
+pub(super) fn warn_about_overrides(configured: &NodeConfig, stored_state: &StoredState) {
+    let layout = stored_state.holder.current();
+    let member = layout.as_ref().and_then(|layout| layout.member(stored_state.identity.node));
+    for warning in member.map(|member| overridden_settings(configured, member)).unwrap_or_default()
+    {
+        tracing::warn!("{warning}");
     }
 }
 
 fn overridden_settings(configured: &NodeConfig, member: &Member) -> Vec<String> {
-    let mut changes = Vec::new();
-    let change =
+    let mut warnings = Vec::new();
+    let remedy =
         format!("to apply the configured value, run: quorate layout stage set {}", configured.name);
     if configured.zone != member.zone.as_str() {
         let (zone, layout_value) = (&configured.zone, &member.zone);
-        changes.push(format!(
-            "node.zone is '{zone}', but the layout has '{layout_value}'; {change} --zone {zone}"
+        warnings.push(format!(
+            "node.zone is '{zone}', but the layout has '{layout_value}'; {remedy} --zone {zone}"
         ));
     }
     // The layout stores capacities in whole GiB.
     let gib = configured.capacity.0.div_ceil(1 << 30);
     if gib != u64::from(member.capacity.0) {
         let layout_value = ByteCount::gib(u64::from(member.capacity.0));
-        changes.push(format!(
-            "node.capacity is {}, but the layout has {layout_value}; {change} --capacity {gib}GiB",
+        warnings.push(format!(
+            "node.capacity is {}, but the layout has {layout_value}; {remedy} --capacity {gib}GiB",
             configured.capacity
         ));
     }
-    changes
+    warnings
 }
 
 #[cfg(test)]
@@ -69,10 +70,10 @@ mod tests {
         assert!(
             overridden_settings(&configured("a", ByteCount((99 << 30) + 1)), &member(1)).is_empty()
         );
-        let changes = overridden_settings(&configured("b", ByteCount::gib(200)), &member(1));
+        let warnings = overridden_settings(&configured("b", ByteCount::gib(200)), &member(1));
 
         assert_eq!(
-            changes,
+            warnings,
             [
                 "node.zone is 'b', but the layout has 'a'; to apply the configured value, run: \
                  quorate layout stage set n1 --zone b",

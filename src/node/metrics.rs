@@ -216,10 +216,10 @@ mod tests {
         let (full, stopped) = (peer(2, Liveness::Up, "full"), peer(3, Liveness::Up, "stopped"));
         let peers = [peer(1, Liveness::Up, "nearfull"), full, stopped];
 
-        let demands =
+        let requirements =
             QuorumRequirements { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
         let availability =
-            availability(&layout(), &demands, &|id| ability(&peers, id), &BTreeMap::new());
+            availability(&layout(), &requirements, &|id| ability(&peers, id), &BTreeMap::new());
 
         assert!(ability(&peers, node(1)) == NodeAbility::Up);
         assert_eq!((availability.unreadable.count(), availability.unwritable.count()), (0, 16));

@@ -29,7 +29,7 @@ struct PeerSnapshot {
     is_idle: bool,
     /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
     /// while the peer is starting and has not published its state.
-    knows_kept: Option<bool>,
+    supports_storage_features: Option<bool>,
     /// The peer's feature revision. `None` while the peer is starting.
     revision: Option<u32>,
 }
@@ -40,20 +40,20 @@ type Snapshot = BTreeMap<NodeId, PeerSnapshot>;
 pub(super) struct GossipPeerView {
     snapshot: ArcSwap<Snapshot>,
     gossip: Arc<dyn Gossip>,
-    book: Arc<AddressBook>,
+    address_book: Arc<AddressBook>,
 }
 
 impl GossipPeerView {
     /// Creates the view, and spawns the task that keeps it up to date.
     pub(super) fn follow(
-        (gossip, book): (Arc<dyn Gossip>, Arc<AddressBook>),
+        (gossip, address_book): (Arc<dyn Gossip>, Arc<AddressBook>),
         transport: Arc<dyn Transport>,
         clock: Arc<dyn Clock>,
         tasks: &Arc<dyn Tasks>,
     ) -> Arc<Self> {
         let snapshot = ArcSwap::from_pointee(Snapshot::new());
-        let known = Arc::new(Self { snapshot, gossip: Arc::clone(&gossip), book });
-        let follower = Arc::clone(&known);
+        let view = Arc::new(Self { snapshot, gossip: Arc::clone(&gossip), address_book });
+        let follower = Arc::clone(&view);
         let mut changes = gossip.changes();
         let follow = async move {
             loop {
@@ -67,7 +67,7 @@ impl GossipPeerView {
             }
         };
         tasks.spawn("known peers", follow.boxed()).detach();
-        known
+        view
     }
 }
 
@@ -81,12 +81,12 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 .and_then(|round_trip| u64::try_from(round_trip.as_micros()).ok());
             // Round-trip times are truncated to milliseconds, so that measurement noise does not
             // permanently favor one nearby peer.
-            let known = PeerSnapshot {
+            let snapshot = PeerSnapshot {
                 liveness: peer.liveness,
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
                 is_idle: is_idle(&peer),
-                knows_kept: peer
+                supports_storage_features: peer
                     .facts
                     .contains_key(facts::ZONE)
                     .then(|| peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES)),
@@ -95,7 +95,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                     .contains_key(facts::ZONE)
                     .then(|| facts::revision(&peer.facts)),
             };
-            (peer.node, known)
+            (peer.node, snapshot)
         })
         .collect()
 }
@@ -115,18 +115,20 @@ impl PeerView for GossipPeerView {
     }
 
     fn knows_kept(&self, node: NodeId) -> bool {
-        let reported = self.snapshot.load().get(&node).and_then(|known| known.knows_kept);
-        reported.unwrap_or_else(|| self.book.get(node).is_some_and(|known| known.knows_kept))
+        let reported =
+            self.snapshot.load().get(&node).and_then(|known| known.supports_storage_features);
+        reported
+            .unwrap_or_else(|| self.address_book.get(node).is_some_and(|known| known.knows_kept))
     }
 
     fn revision(&self, node: NodeId) -> u32 {
         let reported = self.snapshot.load().get(&node).and_then(|known| known.revision);
-        reported.or_else(|| Some(self.book.get(node)?.revision)).unwrap_or(0)
+        reported.or_else(|| Some(self.address_book.get(node)?.revision)).unwrap_or(0)
     }
 
     fn names(&self) -> BTreeMap<NodeId, String> {
         let mut names: BTreeMap<NodeId, String> =
-            self.book.all().into_iter().map(|known| (known.node, known.name)).collect();
+            self.address_book.all().into_iter().map(|known| (known.node, known.name)).collect();
         for peer in self.gossip.peers() {
             names.extend(peer.facts.get(facts::NAME).map(|name| (peer.node, name.clone())));
         }

@@ -53,7 +53,7 @@ pub(super) struct ProvisioningTask {
 /// The number of running nodes compared with `cluster.expect`. The sets hold the nodes' names and
 /// addresses.
 #[derive(Debug, PartialEq, Eq)]
-enum Attendance {
+enum NodeCount {
     TooFew(BTreeSet<String>),
     Complete(BTreeSet<String>),
     TooMany(BTreeSet<String>),
@@ -61,9 +61,9 @@ enum Attendance {
     ClusterExists,
 }
 
-fn attendance(peers: &[PeerState], expect: usize) -> Attendance {
+fn count_nodes(peers: &[PeerState], expect: usize) -> NodeCount {
     if any_peer_has_layout(peers) {
-        return Attendance::ClusterExists;
+        return NodeCount::ClusterExists;
     }
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
     let names = up.filter(|peer| peer.facts.contains_key(facts::ZONE)).map(|peer| {
@@ -72,16 +72,16 @@ fn attendance(peers: &[PeerState], expect: usize) -> Attendance {
     });
     let names: BTreeSet<String> = names.collect();
     match names.len().cmp(&expect) {
-        std::cmp::Ordering::Less => Attendance::TooFew(names),
-        std::cmp::Ordering::Equal => Attendance::Complete(names),
-        std::cmp::Ordering::Greater => Attendance::TooMany(names),
+        std::cmp::Ordering::Less => NodeCount::TooFew(names),
+        std::cmp::Ordering::Equal => NodeCount::Complete(names),
+        std::cmp::Ordering::Greater => NodeCount::TooMany(names),
     }
 }
 
 impl AdminBackend {
     /// Provisions the cluster, and retries until every requested resource exists.
-    pub(super) async fn provision(self: Arc<Self>, provision: ProvisioningTask) {
-        let ProvisioningTask { expect, peers, resources, ready } = provision;
+    pub(super) async fn provision(self: Arc<Self>, task: ProvisioningTask) {
+        let ProvisioningTask { expect, peers, resources, ready } = task;
         let clock = Arc::clone(&self.node.seams.clock);
         if expect > 0 {
             self.initialize_when_complete(usize::try_from(expect).unwrap_or(usize::MAX), &peers)
@@ -108,10 +108,10 @@ impl AdminBackend {
     /// before the node reports ready, and it retries indefinitely, so that clients never reach a
     /// node that would store their objects unencrypted.
     async fn turn_on_encryption(&self) {
-        let directory = &self.node.directory;
+        let registry = &self.node.directory;
         let mut attempts = 0_u32;
-        while !directory.encrypts_all() {
-            let Err(error) = directory.encrypt_all().await else {
+        while !registry.encrypts_all() {
+            let Err(error) = registry.encrypt_all().await else {
                 tracing::info!("turned on encryption for all new objects");
                 return;
             };
@@ -143,19 +143,19 @@ impl AdminBackend {
     /// initializes it, or if a cluster exists without this node.
     async fn initialize_when_complete(&self, expect: usize, peers: &[HostPort]) {
         let (membership, clock) = (&self.node.membership, &self.node.seams.clock);
-        let (mut seen, mut since) = (Attendance::TooFew(BTreeSet::new()), clock.monotonic());
+        let (mut previous, mut since) = (NodeCount::TooFew(BTreeSet::new()), clock.monotonic());
         let mut last_logged = String::new();
         while membership.holder().current().is_none() {
-            let now = attendance(&membership.gossip().peers(), expect);
-            if now != seen {
-                self.log_attendance(&now, expect, peers).await;
-                (seen, since) = (now, clock.monotonic());
+            let current = count_nodes(&membership.gossip().peers(), expect);
+            if current != previous {
+                self.log_node_count(&current, expect, peers).await;
+                (previous, since) = (current, clock.monotonic());
             }
             let elapsed = clock.monotonic().since(since);
-            match &seen {
+            match &previous {
                 // If several nodes share these settings, only the node that `cluster.peers` names
                 // may create a single-node cluster.
-                Attendance::Complete(_)
+                NodeCount::Complete(_)
                     if expect == 1 && !self.missing_peers(peers).await.is_empty() =>
                 {
                     if elapsed >= DISCOVERY_TIME && last_logged.is_empty() {
@@ -165,7 +165,7 @@ impl AdminBackend {
                     }
                     clock.sleep(RETRY_DELAY).await;
                 }
-                Attendance::Complete(_) if expect == 1 || elapsed >= SETTLE_TIME => {
+                NodeCount::Complete(_) if expect == 1 || elapsed >= SETTLE_TIME => {
                     let result = membership.init(expect, self.partitions, PEER_TIMEOUT).await;
                     let problem = result.err().map(|error| error.to_string()).unwrap_or_default();
                     if !problem.is_empty() && problem != last_logged {
@@ -174,7 +174,7 @@ impl AdminBackend {
                     }
                 }
                 // A member may learn that a layout exists before it receives the layout.
-                Attendance::ClusterExists if elapsed >= PEER_TIMEOUT => return,
+                NodeCount::ClusterExists if elapsed >= PEER_TIMEOUT => return,
                 _ => {}
             }
             clock.sleep(POLL_INTERVAL).await;
@@ -190,12 +190,12 @@ impl AdminBackend {
         }
     }
 
-    async fn log_attendance(&self, attendance: &Attendance, expect: usize, peers: &[HostPort]) {
+    async fn log_node_count(&self, count: &NodeCount, expect: usize, peers: &[HostPort]) {
         let list = |names: &BTreeSet<String>| {
             names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
         };
-        match attendance {
-            Attendance::TooFew(up) if expect > 1 => {
+        match count {
+            NodeCount::TooFew(up) if expect > 1 => {
                 let missing = self.missing_peers(peers).await;
                 let missing_peers = match missing.is_empty() {
                     true => String::new(),
@@ -207,10 +207,10 @@ impl AdminBackend {
                     list(up)
                 );
             }
-            Attendance::Complete(up) if expect > 1 => {
+            NodeCount::Complete(up) if expect > 1 => {
                 tracing::info!("all {expect} nodes are up: {}", list(up));
             }
-            Attendance::TooMany(up) => tracing::error!(
+            NodeCount::TooMany(up) => tracing::error!(
                 "cannot initialize the cluster, because {} nodes are up but cluster.expect is \
                  {expect}: {}",
                 up.len(),
@@ -240,13 +240,13 @@ impl AdminBackend {
     async fn create_resources(&self, resources: &InitialResources) -> Result<(), RegistryError> {
         let Some(root) = &resources.root else { return Ok(()) };
         let owner = self.ensure_root_credential(root).await?;
-        let directory = &self.node.directory;
+        let registry = &self.node.directory;
         for name in &resources.buckets {
-            if directory.bucket(name.as_str()).is_some() {
+            if registry.bucket(name.as_str()).is_some() {
                 continue;
             }
             let resources = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
-            match directory.create_bucket(resources).await {
+            match registry.create_bucket(resources).await {
                 Ok(_) => tracing::info!(bucket = %name, "created an initial bucket"),
                 // Another node created the bucket first.
                 Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
@@ -261,8 +261,8 @@ impl AdminBackend {
         &self,
         root: &RootCredential,
     ) -> Result<OwnerId, RegistryError> {
-        let (directory, id) = (&self.node.directory, root.access_key_id.as_str());
-        match directory.keep_root(id, root.secret_access_key.reveal()).await? {
+        let (registry, id) = (&self.node.directory, root.access_key_id.as_str());
+        match registry.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
             RootChange::Created => {
                 tracing::info!(access_key_id = id, "created the root credential")
@@ -274,11 +274,11 @@ impl AdminBackend {
         // Only a configured credential replaces earlier ones. A derived credential may just mean
         // that this one node was started without the setting.
         if root.is_given {
-            for former in directory.end_former_roots(id).await? {
+            for former in registry.end_former_roots(id).await? {
                 tracing::warn!(access_key_id = former, "deleted a former root credential");
             }
         }
-        let known = directory.credential(id).ok_or(RegistryError::NoSuchCredential)?;
+        let known = registry.credential(id).ok_or(RegistryError::NoSuchCredential)?;
         Ok(known.owner.clone())
     }
 }
@@ -287,7 +287,7 @@ impl AdminBackend {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{Attendance, attendance};
+    use super::{NodeCount, count_nodes};
     use crate::membership::{Liveness, PeerState};
     use crate::types::NodeId;
 
@@ -309,20 +309,20 @@ mod tests {
         let names = |numbers: &[u8]| -> BTreeSet<String> {
             numbers.iter().map(|number| format!("q{number} (192.0.2.1:9002)")).collect()
         };
-        let silent = PeerState { facts: BTreeMap::new(), ..up(3) };
+        let starting = PeerState { facts: BTreeMap::new(), ..up(3) };
 
-        assert_eq!(attendance(&[up(1), up(2)], 3), Attendance::TooFew(names(&[1, 2])));
-        assert_eq!(attendance(&[up(1), up(2), silent], 3), Attendance::TooFew(names(&[1, 2])));
-        assert_eq!(attendance(&[up(1), up(2), up(3)], 3), Attendance::Complete(names(&[1, 2, 3])));
+        assert_eq!(count_nodes(&[up(1), up(2)], 3), NodeCount::TooFew(names(&[1, 2])));
+        assert_eq!(count_nodes(&[up(1), up(2), starting], 3), NodeCount::TooFew(names(&[1, 2])));
+        assert_eq!(count_nodes(&[up(1), up(2), up(3)], 3), NodeCount::Complete(names(&[1, 2, 3])));
         let down = peer(4, Liveness::Down, "0");
-        assert_eq!(attendance(&[up(1), up(2), down], 2), Attendance::Complete(names(&[1, 2])));
-        assert_eq!(attendance(&[up(1), up(2), up(3)], 2), Attendance::TooMany(names(&[1, 2, 3])));
+        assert_eq!(count_nodes(&[up(1), up(2), down], 2), NodeCount::Complete(names(&[1, 2])));
+        assert_eq!(count_nodes(&[up(1), up(2), up(3)], 2), NodeCount::TooMany(names(&[1, 2, 3])));
     }
 
     #[test]
     fn non_member_does_not_initialize_a_second_cluster() {
         let peers = [peer(1, Liveness::Up, "0"), peer(2, Liveness::Up, "1")];
 
-        assert_eq!(attendance(&peers, 2), Attendance::ClusterExists);
+        assert_eq!(count_nodes(&peers, 2), NodeCount::ClusterExists);
     }
 }

@@ -58,7 +58,7 @@ fn has_enough_sources(
         let replicas = &replicas[..n.min(replicas.len())];
         let others = || replicas.iter().filter(|replica| **replica != node);
         let counted = others().filter_map(|replica| exchanged.get(replica));
-        let counted = counted.filter(|standing| **standing == QuorumStatus::Counted).count();
+        let counted = counted.filter(|status| **status == QuorumStatus::Counted).count();
         // After an exchange with every other replica, there is nothing left to wait for, even if
         // some of those replicas also lost their data. Rows whose only replica was this node are
         // lost.
@@ -79,8 +79,12 @@ fn has_lost_all_replicas(
     let is_intact = |replica: &NodeId| exchanged.get(replica) == Some(&QuorumStatus::Counted);
     // During a reassignment, the former replica still has the rows, unless it was removed while it
     // was down.
-    let former = layout.shift(partition).into_iter().flat_map(|shift| shift.before.iter().take(n));
-    let mut former = former.map(|tenure| tenure.node).filter(|it| !replica_set.is_owner(*it, n));
+    let former = layout
+        .shift(partition)
+        .into_iter()
+        .flat_map(|reassignment| reassignment.before.iter().take(n));
+    let mut former =
+        former.map(|assignment| assignment.node).filter(|it| !replica_set.is_owner(*it, n));
     replica_set.is_owner(node, n)
         && !replica_set.owners(n).iter().any(is_intact)
         && former.all(|former| layout.course().lost.contains(&former))
@@ -117,11 +121,11 @@ impl Node {
     }
 
     async fn vote_recovery_step(&self, times_superseded: &mut u32) -> Option<NextStep> {
-        let standings = self.coordinator.replica().standings();
-        if standings.electorates.has_vote() {
+        let local_status = self.coordinator.replica().standings();
+        if local_status.electorates.has_vote() {
             return None;
         }
-        if standings.rebuilt.is_under_way() {
+        if local_status.rebuilt.is_under_way() {
             return Some(NextStep::after(CHECK_INTERVAL));
         }
         let regained = self.try_to_regain_vote().await;
@@ -159,9 +163,9 @@ impl Node {
             });
             try_join_all(exchanges).await?;
         }
-        let electorates = self.coordinator.replica().electorates();
-        electorates.regain(number).await?;
-        if !electorates.has_vote() {
+        let voter_configs = self.coordinator.replica().electorates();
+        voter_configs.regain(number).await?;
+        if !voter_configs.has_vote() {
             return Ok(VoteRecovery::Superseded);
         }
         tracing::info!(electorate = number.0, "regained the vote for strong buckets");
@@ -195,8 +199,9 @@ impl Node {
         let node = self.coordinator.site().node;
         let deadline = deadline_in(&*self.seams.clock, EXCHANGE_TIMEOUT);
         let replica_set = ReplicaSet::of(layout, partition);
-        let widest = replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
-        let mut missing = replica_set.owners(widest).to_vec();
+        let largest_factor =
+            replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+        let mut missing = replica_set.owners(largest_factor).to_vec();
         missing.retain(|replica| *replica != node);
         let mut exchanged = BTreeMap::new();
         loop {
@@ -250,10 +255,10 @@ impl Node {
     /// A quorum read is not enough, because empty nodes can form a majority that knows no bucket,
     /// and data loss is recorded only for known buckets.
     async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
-        let rebuilt = &self.coordinator.replica().standings().rebuilt;
+        let rebuild_state = &self.coordinator.replica().standings().rebuilt;
         let mut sources = BTreeSet::new();
         for partition in layout.partitions().iter() {
-            if !rebuilt.has(partition) {
+            if !rebuild_state.has(partition) {
                 sources.extend(self.repair.exchanged(partition).into_keys());
             }
         }
@@ -278,9 +283,9 @@ impl Node {
         let synced = self.sync_buckets_with_sources(&layout).await;
         let replication_factors = self.replication_factors();
         let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
-        let rebuilt = &self.coordinator.replica().standings().rebuilt;
+        let rebuild_state = &self.coordinator.replica().standings().rebuilt;
         for &partition in &replicated_partitions {
-            if rebuilt.has(partition) {
+            if rebuild_state.has(partition) {
                 continue;
             }
             let replica_set = ReplicaSet::of(&layout, partition);
@@ -294,7 +299,7 @@ impl Node {
             }
             let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &exchanged);
             self.directory.record_lost_partition(&layout, partition, is_lost).await?;
-            rebuilt.note(partition).await?;
+            rebuild_state.note(partition).await?;
         }
         Ok(self.publish_rebuild_progress(&replicated_partitions).await?)
     }
@@ -306,9 +311,10 @@ impl Node {
         &self,
         replicated_partitions: &[Partition],
     ) -> Result<(), StoreError> {
-        let rebuilt = &self.coordinator.replica().standings().rebuilt;
+        let rebuild_state = &self.coordinator.replica().standings().rebuilt;
         let gossip = self.membership.gossip();
-        let Some(RebuildProgress { done, total }) = rebuilt.progress(replicated_partitions) else {
+        let Some(RebuildProgress { done, total }) = rebuild_state.progress(replicated_partitions)
+        else {
             return Ok(());
         };
         if done < total {
@@ -316,7 +322,7 @@ impl Node {
             return Ok(());
         }
         self.membership.note_rebuilt().await?;
-        rebuilt.end().await?;
+        rebuild_state.end().await?;
         gossip.publish(facts::REBUILDING, String::new());
         tracing::info!(
             partitions = total,
@@ -332,8 +338,9 @@ impl Node {
         replication_factors: &BTreeSet<usize>,
     ) -> Vec<Partition> {
         let node = self.coordinator.site().node;
-        let widest = replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
-        ReplicaSet::partitions_of(layout, node, widest).collect()
+        let largest_factor =
+            replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+        ReplicaSet::partitions_of(layout, node, largest_factor).collect()
     }
 }
 
@@ -354,8 +361,8 @@ mod tests {
         exchanged_as(ids, QuorumStatus::Counted)
     }
 
-    fn exchanged_as(ids: &[u8], standing: QuorumStatus) -> BTreeMap<NodeId, QuorumStatus> {
-        ids.iter().map(|id| (node(*id), standing)).collect()
+    fn exchanged_as(ids: &[u8], status: QuorumStatus) -> BTreeMap<NodeId, QuorumStatus> {
+        ids.iter().map(|id| (node(*id), status)).collect()
     }
 
     #[test]

@@ -40,9 +40,9 @@ const FAILURE_DETECTION_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Empty frame metadata for a node that has no identity, layout or HLC time yet.
-struct NoFacts;
+struct EmptyFrameMetadata;
 
-impl FrameMetadata for NoFacts {
+impl FrameMetadata for EmptyFrameMetadata {
     fn outgoing(&self) -> (u64, u64) {
         (0, 0)
     }
@@ -74,24 +74,29 @@ pub(super) struct ProcessEnvironment {
 /// they disagree about its identity. These cases need an operator.
 pub(super) async fn find_former_member(
     config: &Config,
-    secret: &Secrets,
+    secrets: &Secrets,
     environment: &ProcessEnvironment,
     empty: EmptyDirectory,
 ) -> anyhow::Result<Option<FormerMember>> {
     if config.cluster.peers.is_empty() {
         return Ok(None);
     }
-    let found = read_identity(&config.node.data_dir, &environment.tasks).await?;
-    if found.as_ref().is_some_and(|identity| identity.cluster.is_some()) {
+    let stored_identity = read_identity(&config.node.data_dir, &environment.tasks).await?;
+    if stored_identity.as_ref().is_some_and(|identity| identity.cluster.is_some()) {
         return Ok(None);
     }
     let (address, mut seeds) = resolve_addresses(config, None).await?;
     seeds.retain(|seed| *seed != address);
-    let transport = temporary_transport(config, secret, environment)?;
+    let transport = temporary_transport(config, secrets, environment)?;
     let name_and_address = (config.node.name.as_str(), address);
-    let result =
-        query_until_settled(&*transport, environment, &seeds, name_and_address, found.as_ref())
-            .await;
+    let result = query_until_settled(
+        &*transport,
+        environment,
+        &seeds,
+        name_and_address,
+        stored_identity.as_ref(),
+    )
+    .await;
     let is_lost = match &result {
         Ok(Some(member)) if empty == EmptyDirectory::Unmounted => {
             has_approval(&*transport, environment, &seeds, name_and_address, member).await
@@ -106,7 +111,7 @@ pub(super) async fn find_former_member(
              another member and restart this node, or start this node once with --rebuild (or \
              QUORATE_REBUILD=1). The other members then restore its data",
             config.node.data_dir.display(),
-            if found.is_none() { "is empty" } else { "belongs to a new node" },
+            if stored_identity.is_none() { "is empty" } else { "belongs to a new node" },
             name = config.node.name,
         ),
         former => Ok(former),
@@ -144,20 +149,20 @@ async fn read_identity(
 /// Creates a transport with a throwaway node id on an ephemeral port.
 fn temporary_transport(
     config: &Config,
-    secret: &Secrets,
+    secrets: &Secrets,
     environment: &ProcessEnvironment,
 ) -> anyhow::Result<Arc<QuicTransport>> {
     let temporary_id = NodeId::from_bytes(environment.entropy.next_id());
     Ok(QuicTransport::bind(
         QuicConfig {
             listen: SocketAddr::new(config.peer.listen.ip(), 0),
-            identity: secret.identity(temporary_id)?,
+            identity: secrets.identity(temporary_id)?,
             limits: QuicLimits { dial_timeout: RESPONSE_TIMEOUT, ..QuicLimits::default() },
         },
         Arc::clone(&environment.clock),
         Arc::clone(&environment.entropy),
         Arc::clone(&environment.tasks),
-        Arc::new(NoFacts),
+        Arc::new(EmptyFrameMetadata),
     )?)
 }
 
@@ -231,7 +236,7 @@ async fn query_peers(
 /// # Errors
 /// Returns an error if the identity cannot be written.
 pub(super) async fn adopt_identity(
-    seams: &NodeEnvironment,
+    environment: &NodeEnvironment,
     name: &str,
     member: FormerMember,
 ) -> anyhow::Result<()> {
@@ -239,9 +244,11 @@ pub(super) async fn adopt_identity(
         name, node = %member.node, boot = member.boot,
         "found an empty data directory; rejoined as an existing member to be rebuilt"
     );
-    let identity = Identity::re_entering(&member, DiskId::from_bytes(seams.entropy.next_id()));
-    let (disk, meta, now) = (Arc::clone(&seams.disk), Arc::clone(&seams.meta), seams.clock.wall());
-    let saved = blocking(&seams.tasks, move || {
+    let identity =
+        Identity::re_entering(&member, DiskId::from_bytes(environment.entropy.next_id()));
+    let (disk, meta, now) =
+        (Arc::clone(&environment.disk), Arc::clone(&environment.meta), environment.clock.wall());
+    let saved = blocking(&environment.tasks, move || {
         member.continue_signs(meta, now)?;
         identity.save(&disk)
     });
@@ -297,7 +304,7 @@ mod tests {
             Arc::new(OsDisk::open(&directory.path().join(name)).unwrap())
         };
         let meta = RocksMeta::open(&directory.path().join("meta"), MetaOptions::default()).unwrap();
-        let seams = NodeEnvironment {
+        let environment = NodeEnvironment {
             clock: Arc::new(OsClock::new()),
             entropy: Arc::new(OsEntropy::new()),
             tasks: Arc::new(TokioTasks::current()),
@@ -306,16 +313,16 @@ mod tests {
             mounts: Arc::new(crate::store::OsMounts),
             meta: Arc::new(meta),
         };
-        let a_day_ahead = seams.clock.wall().0 + 86_400_000;
+        let a_day_ahead = environment.clock.wall().0 + 86_400_000;
         let known = remembered(NodeId::from_bytes([2; 16]), 4).member.unwrap();
         let member = FormerMember { alive: a_day_ahead, liveness: Liveness::Down, ..known };
 
-        adopt_identity(&seams, "n1", member).await.unwrap();
-        let foundation = StoredState::lay(seams).await.unwrap();
+        adopt_identity(&environment, "n1", member).await.unwrap();
+        let stored_state = StoredState::lay(environment).await.unwrap();
 
-        assert!(foundation.identity.rebuilding);
+        assert!(stored_state.identity.rebuilding);
         // Peers treat a directory as rolled back if it is older than the last activity that they
         // remember.
-        assert!(foundation.memory.awakening.found > a_day_ahead);
+        assert!(stored_state.memory.awakening.found > a_day_ahead);
     }
 }

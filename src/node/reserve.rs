@@ -46,8 +46,8 @@ fn startup_bytes(directory: &Path) -> u64 {
     // The tables do not exist yet at the first start.
     let files = fs::read_dir(directory.join("meta")).into_iter().flatten().flatten();
     let logs = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
-    let rows = logs.filter_map(|log| log.metadata().ok()).map(|log| log.len());
-    rows.fold(STARTUP_OVERHEAD.0, u64::saturating_add)
+    let log_sizes = logs.filter_map(|log| log.metadata().ok()).map(|log| log.len());
+    log_sizes.fold(STARTUP_OVERHEAD.0, u64::saturating_add)
 }
 
 fn file(directory: &Path, number: usize) -> PathBuf {

@@ -93,8 +93,8 @@ pub struct ServeOptions {
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
-pub async fn serve(start: ServeOptions) -> anyhow::Result<()> {
-    start.config.check()?;
+pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
+    options.config.check()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
     let mut stop = StopSignals::watch()?;
@@ -105,7 +105,7 @@ pub async fn serve(start: ServeOptions) -> anyhow::Result<()> {
             tracing::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(start, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     running.stop().await;
@@ -121,8 +121,15 @@ struct RunningNode {
 }
 
 impl RunningNode {
-    async fn start(start: ServeOptions, hangups: Signal) -> anyhow::Result<Self> {
-        let ServeOptions { config, drawn, empty, beginning, ready, tasks } = start;
+    async fn start(options: ServeOptions, hangups: Signal) -> anyhow::Result<Self> {
+        let ServeOptions {
+            config,
+            drawn: generated,
+            empty,
+            beginning: initial_resources,
+            ready,
+            tasks,
+        } = options;
         check_ports_and_directory(&config)?;
         let environment = ProcessEnvironment {
             clock: Arc::new(OsClock::new()),
@@ -130,25 +137,26 @@ impl RunningNode {
             tasks,
         };
         STARTED.set(i64::try_from(environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
-        let secret = Secrets::of(&config, beginning.root.as_ref())?;
+        let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
 
-        let former = find_former_member(&config, &secret, &environment, empty).await?;
+        let former = find_former_member(&config, &secrets, &environment, empty).await?;
         let connection_limit = connection_limit(&config)?;
-        let seams = open_storage(&config, environment).await?;
+        let node_environment = open_storage(&config, environment).await?;
         // This process now holds the lock on the data directory.
-        drawn.map_or(Ok(()), |drawn| drawn.keep(&config.node.data_dir))?;
+        generated.map_or(Ok(()), |generated| generated.keep(&config.node.data_dir))?;
         if let Some(member) = former {
-            adopt_identity(&seams, &config.node.name, member).await?;
+            adopt_identity(&node_environment, &config.node.name, member).await?;
         }
         let certificate = certificates::open(&config)?;
-        let mut foundation =
-            StoredState::lay(seams.clone()).await.context("cannot start the node")?;
-        foundation.previous_secret = secret.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
-        warn_about_overrides(&config.node, &foundation);
-        let (transport, gossip) = join_gossip(&config, &secret, &foundation).await?;
+        let mut stored_state =
+            StoredState::lay(node_environment.clone()).await.context("cannot start the node")?;
+        stored_state.previous_secret =
+            secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
+        warn_about_overrides(&config.node, &stored_state);
+        let (transport, gossip) = join_gossip(&config, &secrets, &stored_state).await?;
         let node = Node::start(
-            settings(&config, &secret),
-            foundation,
+            settings(&config, &secrets),
+            stored_state,
             Arc::clone(&transport) as Arc<dyn Transport>,
             Arc::clone(&gossip) as Arc<dyn Gossip>,
         )
@@ -159,24 +167,28 @@ impl RunningNode {
             node.catalog.rely_on_keeper(vault);
         }
         let admin_backend =
-            admin_backend(&config, &node, secret, Discovery::start(&config, &node, &gossip))?;
+            admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let servers =
             listen(&config, &admin_backend, certificate.as_ref(), connection_limit).await?;
         if let Some(certificate) = certificate.clone() {
             // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
         }
-        let begin = ProvisioningTask {
+        let provisioning = ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
-            resources: beginning,
+            resources: initial_resources,
             ready,
         };
-        seams.tasks.spawn("beginning", admin_backend.provision(begin).boxed()).detach();
-        let clock_and_tasks = (Arc::clone(&seams.clock), Arc::clone(&seams.tasks));
-        let renewing =
+        node_environment
+            .tasks
+            .spawn("beginning", admin_backend.provision(provisioning).boxed())
+            .detach();
+        let clock_and_tasks =
+            (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
+        let renewal_task =
             certificates::watch_for_renewal(config, certificate, hangups, clock_and_tasks);
-        seams.tasks.spawn("certificate", renewing.boxed()).detach();
+        node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
         let site = node.coordinator.site();
         tracing::info!(node = %site.node, boot = site.boot, "node started");
         Ok(Self { node, servers, transport, gossip })
@@ -184,11 +196,12 @@ impl RunningNode {
 
     /// Waits until the process receives a stop signal or a fatal fault occurs.
     async fn wait_for_stop(&self, stop: &mut StopSignals) -> anyhow::Result<()> {
-        let (mut verdict, mut ended) = (self.node.membership.verdict(), self.gossip.ended());
+        let (mut rollback_reason, mut ended) =
+            (self.node.membership.verdict(), self.gossip.ended());
         tokio::select! {
             biased;
             () = stop.received() => Ok(()),
-            Ok(reason) = verdict.wait_for(Option::is_some) => {
+            Ok(reason) = rollback_reason.wait_for(Option::is_some) => {
                 bail!("{}", reason.clone().unwrap_or_default())
             }
             Ok(reason) = ended.wait_for(Option::is_some) => bail!(
@@ -297,70 +310,73 @@ fn previous_address(meta: &dyn MetaStore) -> Option<SocketAddr> {
 /// Binds the peer port and starts gossip on it.
 async fn join_gossip(
     config: &Config,
-    secret: &Secrets,
-    foundation: &StoredState,
+    secrets: &Secrets,
+    stored_state: &StoredState,
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
-    let seams = &foundation.seams;
-    let identity = secret.identity(foundation.identity.node)?;
+    let node_environment = &stored_state.seams;
+    let identity = secrets.identity(stored_state.identity.node)?;
     let limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
     let transport = QuicTransport::bind(
         QuicConfig { listen: config.peer.listen, identity, limits },
-        Arc::clone(&seams.clock),
-        Arc::clone(&seams.entropy),
-        Arc::clone(&seams.tasks),
-        Arc::clone(&foundation.site) as Arc<dyn crate::net::FrameMetadata>,
+        Arc::clone(&node_environment.clock),
+        Arc::clone(&node_environment.entropy),
+        Arc::clone(&node_environment.tasks),
+        Arc::clone(&stored_state.site) as Arc<dyn crate::net::FrameMetadata>,
     )?;
-    let before = previous_address(&*seams.meta);
-    let (advertise, found) = resolve_addresses(config, before).await?;
-    if before != Some(advertise) {
-        let (meta, mut batch) = (Arc::clone(&seams.meta), Batch::new());
+    let previous = previous_address(&*node_environment.meta);
+    let (advertise, peer_addresses) = resolve_addresses(config, previous).await?;
+    if previous != Some(advertise) {
+        let (meta, mut batch) = (Arc::clone(&node_environment.meta), Batch::new());
         batch.put(Family::Local, ADVERTISED, advertise.to_string().into_bytes());
         // A failed write is harmless, except that the next start may depend on DNS.
-        drop(blocking(&seams.tasks, move || meta.write(&[batch], Durability::Synced)).await);
+        drop(
+            blocking(&node_environment.tasks, move || meta.write(&[batch], Durability::Synced))
+                .await,
+        );
     }
     // Pass the host names as well as the addresses, because all peers may restart with new
     // addresses that are not in DNS yet.
     let mut seeds: Vec<String> = config.cluster.peers.iter().map(ToString::to_string).collect();
-    seeds.extend(found.iter().map(ToString::to_string));
+    seeds.extend(peer_addresses.iter().map(ToString::to_string));
     // Previously seen members are seeds too, so the node finds the cluster even if the configured
     // peers are down.
-    seeds.extend(foundation.memory.book.all().iter().map(|known| known.address.to_string()));
+    seeds.extend(stored_state.memory.book.all().iter().map(|known| known.address.to_string()));
     seeds.sort_unstable();
     seeds.dedup();
     let gossip = ChitchatGossip::start(
         Arc::clone(&transport),
         GossipConfig {
-            cluster_id: secret.gossip_name(),
-            node: foundation.identity.node,
-            boot: foundation.identity.boot,
+            cluster_id: secrets.gossip_name(),
+            node: stored_state.identity.node,
+            boot: stored_state.identity.boot,
             advertise,
             seeds,
             interval: GossipConfig::INTERVAL,
         },
-        Arc::clone(&seams.clock),
-        Arc::clone(&seams.tasks),
+        Arc::clone(&node_environment.clock),
+        Arc::clone(&node_environment.tasks),
     )
     .await?;
     Ok((transport, gossip))
 }
 
-fn bodies_max(config: &Config) -> usize {
+fn max_concurrent_bodies(config: &Config) -> usize {
     let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1);
     usize::try_from(bodies).unwrap_or(usize::MAX)
 }
 
-fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
+fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     NodeSettings {
         name: config.node.name.clone(),
         zone: Zone::new(config.node.zone.clone()),
         capacity: config.node.capacity,
         capacity_is_limit: config.node.capacity_is_limit,
         disks: super::disks::disk_directories(&config.node),
-        secret: secret.current.derive(STORED_SECRETS),
+        secret: secrets.current.derive(STORED_SECRETS),
         limits: CatalogLimits {
             inline_max: config.store.inline_max,
             attached_max: config.store.attached_max,
-            bodies_max: bodies_max(config),
+            bodies_max: max_concurrent_bodies(config),
         },
         read_ahead: ByteCount(config.limits.body_bytes.0 / 4),
         auth_stale_max: config.cluster.auth_stale_max,
@@ -415,8 +431,8 @@ async fn listen(
     certificate: Option<&Tls>,
     connection_limit: usize,
 ) -> anyhow::Result<Vec<Server>> {
-    let seams = &admin_backend.node.seams;
-    let (clock, tasks) = (Arc::clone(&seams.clock), Arc::clone(&seams.tasks));
+    let node_environment = &admin_backend.node.seams;
+    let (clock, tasks) = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
     let limits = Limits {
         connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
         requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
@@ -425,30 +441,32 @@ async fn listen(
     let admin_connections = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
     let client_connections = Arc::new(Semaphore::new(connection_limit - admin_connections));
     let environment = Environment { clock, tasks, connections: client_connections };
-    let mut ports = HttpListeners { environment, limits, servers: Vec::new() };
+    let mut listeners = HttpListeners { environment, limits, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
-    let s3 =
-        open_client_ports(&mut ports, config, (&admin_backend.node, health), certificate).await?;
+    let s3 = open_client_ports(&mut listeners, config, (&admin_backend.node, health), certificate)
+        .await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes(
         Arc::clone(admin_backend) as Arc<_>,
         admin_backend.secrets.admin_token(token.reveal()),
     ));
-    let apis = ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3 };
-    let ConsoleHandlers { with_admin, console_only: alone } =
-        console::handlers(config, &admin_backend.node, apis);
+    let backends = ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3 };
+    let ConsoleHandlers { with_admin, console_only } =
+        console::handlers(config, &admin_backend.node, backends);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
-        ports.open("console.tls", address, Some(tls.clone()), move |it| alone.call(it)).await?;
+        listeners
+            .open("console.tls", address, Some(tls.clone()), move |it| console_only.call(it))
+            .await?;
     }
-    ports.environment.connections = Arc::new(Semaphore::new(admin_connections));
-    ports.open("admin", config.admin.listen, None, move |it| with_admin.call(it)).await?;
-    Ok(ports.servers)
+    listeners.environment.connections = Arc::new(Semaphore::new(admin_connections));
+    listeners.open("admin", config.admin.listen, None, move |it| with_admin.call(it)).await?;
+    Ok(listeners.servers)
 }
 
 /// Starts the listeners of the S3 and key-value APIs, and returns the S3 handler for the console to
 /// call.
 async fn open_client_ports(
-    ports: &mut HttpListeners,
+    listeners: &mut HttpListeners,
     config: &Config,
     (node, health): (&Arc<Node>, Arc<dyn Health>),
     certificate: Option<&Tls>,
@@ -469,17 +487,17 @@ async fn open_client_ports(
             default_level: config.s3.default_level,
             clock: Arc::clone(&clock),
             entropy: Arc::clone(entropy),
-            requests_max: ports.limits.requests_max,
-            bodies_max: bodies_max(config),
+            requests_max: listeners.limits.requests_max,
+            bodies_max: max_concurrent_bodies(config),
         },
     );
     let s3 = proxies.unveil(move |request| {
         let frontend = frontend.clone();
         async move { frontend.handle(request).await }
     });
-    ports.open("s3", config.s3.listen, None, s3.clone()).await?;
+    listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
-        ports.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
+        listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
     }
     let frontend = KvFrontend::new(
         node.catalog.clone(),
@@ -494,9 +512,9 @@ async fn open_client_ports(
         let frontend = frontend.clone();
         async move { frontend.handle(request).await }
     });
-    ports.open("kv", config.kv.listen, None, kv.clone()).await?;
+    listeners.open("kv", config.kv.listen, None, kv.clone()).await?;
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {
-        ports.open("kv.tls", address, Some(tls.clone()), kv).await?;
+        listeners.open("kv.tls", address, Some(tls.clone()), kv).await?;
     }
     Ok(Api::new(s3))
 }

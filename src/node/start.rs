@@ -34,8 +34,8 @@ use crate::store::{
 use crate::topology::{LayoutRow, Topology};
 use crate::types::{ByteCount, Zone};
 
-use super::handler::RpcDispatcher;
 use super::peers::GossipPeerView;
+use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
 
 /// The default replication factor of a bucket.
@@ -150,32 +150,43 @@ impl StoredState {
     /// # Errors
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
     /// than the peers remember.
-    pub async fn lay(seams: NodeEnvironment) -> Result<Self, StartError> {
-        let (disk, entropy) = (Arc::clone(&seams.disk), Arc::clone(&seams.entropy));
-        let identity = blocking(&seams.tasks, move || Identity::start(&disk, &*entropy))
+    pub async fn lay(environment: NodeEnvironment) -> Result<Self, StartError> {
+        let (disk, entropy) = (Arc::clone(&environment.disk), Arc::clone(&environment.entropy));
+        let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))
             .await
             .unwrap_or(Err(IdentityError::Store(StoreError::Stopping)))?;
-        let holder = LayoutHolder::open(Arc::clone(&seams.meta))?;
-        let highest = seams
+        let holder = LayoutHolder::open(Arc::clone(&environment.meta))?;
+        let highest = environment
             .meta
             .get(Family::Local, HYBRID_TIME_KEY)?
             .and_then(|bytes| Some(HybridTime(u64::from_le_bytes(bytes[..].try_into().ok()?))));
         // An HLC timestamp that was assigned but not stored may be assigned again. The dots of the
         // two writes still differ.
-        let floor = highest.unwrap_or_default();
-        let site = NodeContext::new(
+        let initial_time = highest.unwrap_or_default();
+        let context = NodeContext::new(
             identity.node,
             identity.boot,
-            floor,
-            (Arc::clone(&seams.clock), Arc::clone(&seams.entropy), Arc::clone(&seams.tasks)),
+            initial_time,
+            (
+                Arc::clone(&environment.clock),
+                Arc::clone(&environment.entropy),
+                Arc::clone(&environment.tasks),
+            ),
         );
-        let memory = MembershipState::open(
-            &seams.meta,
+        let membership_state = MembershipState::open(
+            &environment.meta,
             &identity,
-            &*seams.entropy,
-            Arc::clone(&site.clocks),
+            &*environment.entropy,
+            Arc::clone(&context.clocks),
         )?;
-        Ok(Self { seams, identity, site, holder, memory, previous_secret: None })
+        Ok(Self {
+            seams: environment,
+            identity,
+            site: context,
+            holder,
+            memory: membership_state,
+            previous_secret: None,
+        })
     }
 }
 
@@ -217,17 +228,18 @@ impl Node {
     /// Returns a [`StartError`] if the on-disk state cannot be recovered.
     pub async fn start(
         settings: NodeSettings,
-        foundation: StoredState,
+        stored_state: StoredState,
         transport: Arc<dyn Transport>,
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
-        let storage = LocalStorage::open(&settings, &foundation).await?;
-        let StoredState { seams, identity, holder, memory, .. } = foundation;
+        let storage = LocalStorage::open(&settings, &stored_state).await?;
+        let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
+            stored_state;
         let peers = GossipPeerView::follow(
-            (Arc::clone(&gossip), Arc::clone(&memory.book)),
+            (Arc::clone(&gossip), Arc::clone(&membership_state.book)),
             Arc::clone(&transport),
-            Arc::clone(&seams.clock),
-            &seams.tasks,
+            Arc::clone(&environment.clock),
+            &environment.tasks,
         );
         let coordinator = Coordinator::new(CoordinatorParts {
             replica: storage.replica,
@@ -240,47 +252,51 @@ impl Node {
         let blobs = settings.blobs(&coordinator, storage.segments, storage.extents);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));
         let stale_max = settings.auth_stale_max;
-        let directory = Registry::new(coordinator.clone(), storage.directory, contents, stale_max)?;
+        let registry = Registry::new(coordinator.clone(), storage.registry, contents, stale_max)?;
         let catalog = Catalog::new(CatalogParts {
             coordinator: coordinator.clone(),
-            directory: directory.clone(),
+            directory: registry.clone(),
             blobs: blobs.clone(),
             heads: storage.object_hook,
             classes: StorageClasses::new(Arc::clone(&gossip)),
             limits: settings.limits,
         });
         let hints = Hints::new(coordinator.clone(), Arc::new(blobs.clone()));
-        let copies_in_use = copies_in_use(directory.clone());
-        let repair =
-            Repair::open(coordinator.clone(), Arc::clone(&hints), settings.repair, copies_in_use)?;
+        let replication_factor_range = replication_factor_range(registry.clone());
+        let repair = Repair::open(
+            coordinator.clone(),
+            Arc::clone(&hints),
+            settings.repair,
+            replication_factor_range,
+        )?;
         let membership = Membership::new(
             MembershipEnvironment {
-                clock: Arc::clone(&seams.clock),
-                entropy: Arc::clone(&seams.entropy),
-                tasks: Arc::clone(&seams.tasks),
+                clock: Arc::clone(&environment.clock),
+                entropy: Arc::clone(&environment.entropy),
+                tasks: Arc::clone(&environment.tasks),
                 transport: Arc::clone(&transport),
                 gossip,
-                disk: Arc::clone(&seams.disk),
+                disk: Arc::clone(&environment.disk),
             },
             identity,
             holder,
-            memory,
+            membership_state,
         );
-        directory.rely_on(&repair);
-        let topology = Topology::new(&directory, &blobs, &repair, &hints, &membership);
+        registry.rely_on(&repair);
+        let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             membership,
-            directory,
+            directory: registry,
             catalog,
             blobs,
             coordinator,
             hints,
             repair,
             topology,
-            workers: Workers::new(Arc::clone(&seams.clock), Arc::clone(&seams.tasks)),
-            seams,
+            workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks)),
+            seams: environment,
             settings,
             certificate: OnceLock::new(),
         });
@@ -300,7 +316,7 @@ impl Node {
             repair: Arc::clone(&self.repair),
             topology: self.topology.clone(),
             object_monitor: Arc::clone(&self.object_monitor),
-            long_calls: LargeCallServer::default(),
+            large_calls: LargeCallServer::default(),
         }
     }
 
@@ -335,7 +351,7 @@ impl Node {
         let tasks = &self.seams.tasks;
         let membership = Arc::clone(&self.membership);
         tasks.spawn("follow layout", membership.follow_layout().boxed()).detach();
-        tasks.spawn("layout version", Arc::clone(self).follow_version().boxed()).detach();
+        tasks.spawn("layout version", Arc::clone(self).follow_layout_version().boxed()).detach();
         tasks
             .spawn("trust in the folder", Arc::clone(self).follow_directory_confirmation().boxed())
             .detach();
@@ -345,18 +361,19 @@ impl Node {
     /// Enables voting once the peers confirm that the data directory is current, and disables
     /// voting if the directory turns out to be rolled back.
     async fn follow_directory_confirmation(self: Arc<Self>) {
-        let (mut confirmed, mut verdict) = (self.membership.confirmed(), self.membership.verdict());
-        let standings = Arc::clone(self.coordinator.replica().standings());
+        let (mut confirmed, mut rollback_reason) =
+            (self.membership.confirmed(), self.membership.verdict());
+        let local_status = Arc::clone(self.coordinator.replica().standings());
         drop(self);
         if confirmed.wait_for(|confirmed| *confirmed).await.is_ok() {
-            standings.electorates.trust();
+            local_status.electorates.trust();
         }
-        if verdict.wait_for(Option::is_some).await.is_ok() {
-            standings.electorates.doubt();
+        if rollback_reason.wait_for(Option::is_some).await.is_ok() {
+            local_status.electorates.doubt();
         }
     }
 
-    async fn follow_version(self: Arc<Self>) {
+    async fn follow_layout_version(self: Arc<Self>) {
         let mut versions = self.membership.holder().versions();
         loop {
             let version = *versions.borrow_and_update();
@@ -385,47 +402,47 @@ impl Node {
 struct LocalStorage {
     replica: Arc<Replica>,
     segments: Disks,
-    directory: Arc<RegistryCache>,
+    registry: Arc<RegistryCache>,
     object_hook: Arc<CatalogWriteHook>,
     extents: Arc<ExtentWriteHook>,
     hint_ledger: Arc<HintLedger>,
 }
 
 impl LocalStorage {
-    async fn open(settings: &NodeSettings, foundation: &StoredState) -> Result<Self, StartError> {
-        let StoredState { seams, identity, site, holder, .. } = foundation;
-        let (meta, tasks) = (Arc::clone(&seams.meta), Arc::clone(&seams.tasks));
+    async fn open(settings: &NodeSettings, stored_state: &StoredState) -> Result<Self, StartError> {
+        let StoredState { seams: environment, identity, site: context, holder, .. } = stored_state;
+        let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
-        let segments = open_segments(settings, seams, identity).await?;
-        let standings = LocalStatus::open(&rows, site, identity.folder(), holder).await?;
+        let segments = open_segments(settings, environment, identity).await?;
+        let local_status = LocalStatus::open(&rows, context, identity.folder(), holder).await?;
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
-        if let Some(previous) = &foundation.previous_secret {
+        if let Some(previous) = &stored_state.previous_secret {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
         }
-        let directory = RegistryCache::open(&rows, secrets)?;
+        let registry = RegistryCache::open(&rows, secrets)?;
         let object_hook =
-            CatalogWriteHook::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
+            CatalogWriteHook::new(rows.clone(), Arc::clone(context), Arc::clone(&registry));
         let extents = ExtentWriteHook::open(segments.clone(), rows.clone())?;
-        let hint_ledger = HintLedger::new(Arc::clone(site), settings.hints);
+        let hint_ledger = HintLedger::new(Arc::clone(context), settings.hints);
         let mut write_hooks = object_hook.by_table();
         write_hooks.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables().with::<LayoutRow>(),
-            site: Arc::clone(site),
+            site: Arc::clone(context),
             guards: vec![
-                Arc::clone(&directory) as Arc<dyn Guard>,
-                Arc::clone(&standings) as Arc<dyn Guard>,
+                Arc::clone(&registry) as Arc<dyn Guard>,
+                Arc::clone(&local_status) as Arc<dyn Guard>,
                 InlineSpaceGuard::beside(&segments),
                 // This guard must be last, because it counts the writes that the other guards
                 // accepted.
                 Arc::clone(&hint_ledger) as Arc<dyn Guard>,
             ],
             companions: write_hooks,
-            watchers: directory.watchers(),
-            standings,
+            watchers: registry.watchers(),
+            standings: local_status,
         });
-        Ok(Self { replica, segments, directory, object_hook, extents, hint_ledger })
+        Ok(Self { replica, segments, registry, object_hook, extents, hint_ledger })
     }
 }
 
@@ -434,11 +451,13 @@ impl LocalStorage {
 /// The range always includes the default factor, which a new bucket may use. While the registry is
 /// not ready, an unknown bucket could have any factor, so the minimum is 1. The maximum includes
 /// deleted buckets, because their tombstones are still stored on all of their replicas.
-fn copies_in_use(directory: Registry) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
+fn replication_factor_range(
+    registry: Registry,
+) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
     Box::new(move || {
-        let smallest_live = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
-        let unknown = directory.unready().map(|_| 1);
-        let largest_ever = directory.copies_ever().into_iter().map(usize::from).max();
+        let smallest_live = registry.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
+        let unknown = registry.unready().map(|_| 1);
+        let largest_ever = registry.copies_ever().into_iter().map(usize::from).max();
         ReplicationFactorRange {
             least: smallest_live
                 .into_iter()
@@ -452,18 +471,18 @@ fn copies_in_use(directory: Registry) -> Box<dyn Fn() -> ReplicationFactorRange 
 
 async fn open_segments(
     settings: &NodeSettings,
-    seams: &NodeEnvironment,
+    environment: &NodeEnvironment,
     identity: &Identity,
 ) -> Result<Disks, StartError> {
     let configured = settings.segment_size;
     let parts = DisksDependencies {
         folders: settings.disks.clone(),
-        home: Arc::clone(&seams.segments),
+        home: Arc::clone(&environment.segments),
         home_id: identity.disk,
-        mounts: Arc::clone(&seams.mounts),
-        meta: Arc::clone(&seams.meta),
-        tasks: Arc::clone(&seams.tasks),
-        entropy: Arc::clone(&seams.entropy),
+        mounts: Arc::clone(&environment.mounts),
+        meta: Arc::clone(&environment.meta),
+        tasks: Arc::clone(&environment.tasks),
+        entropy: Arc::clone(&environment.entropy),
         segment_size: Box::new(move |total| sizes::segment_size(configured, total)),
     };
     Ok(Disks::open(parts).await?)

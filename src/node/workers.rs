@@ -58,7 +58,7 @@ impl Node {
     fn stats_publisher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
-                node.upgrade()?.publish_facts().await;
+                node.upgrade()?.publish_stats().await;
                 Some(NextStep::after(PUBLISH_INTERVAL))
             }
             .boxed()
@@ -66,7 +66,7 @@ impl Node {
         Worker::new("facts", NextStep::now(), Arc::downgrade(self), step)
     }
 
-    async fn publish_facts(&self) {
+    async fn publish_stats(&self) {
         self.update_rebalance_metrics();
         let disks = self.blobs.segments().clone();
         if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disks.space()).await {

@@ -125,8 +125,8 @@ impl ObjectMonitor {
             total.tally.add_node(&report.tally);
             total.losses.merge(&report.losses);
         }
-        let directory = self.catalog.directory();
-        total.tally.shards.retain(|shard, _| !directory.is_deleted(shard.bucket));
+        let registry = self.catalog.directory();
+        total.tally.shards.retain(|shard, _| !registry.is_deleted(shard.bucket));
         Ok(total)
     }
 

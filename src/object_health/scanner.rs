@@ -192,9 +192,9 @@ impl Scanner {
     /// member.
     async fn forward_losses(&mut self, layout: &Layout) -> Result<(), ReplicationError> {
         let monitor = &self.monitor;
-        let directory = monitor.catalog.directory();
-        let losses = directory.losses()?;
-        let pending = losses.unacknowledged().filter(|(it, _)| !directory.is_deleted(it.bucket));
+        let registry = monitor.catalog.directory();
+        let losses = registry.losses()?;
+        let pending = losses.unacknowledged().filter(|(it, _)| !registry.is_deleted(it.bucket));
         LOST_SHARDS.set(i64::try_from(pending.count()).unwrap_or(i64::MAX));
         if losses.is_empty() {
             return Ok(());
@@ -347,11 +347,11 @@ impl ObjectMonitor {
     /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
     /// loss is reported again.
     async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
-        let directory = self.catalog.directory();
-        if directory.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
+        let registry = self.catalog.directory();
+        if registry.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
             let lower =
                 |losses: &mut LossRecords| losses.set_acknowledged_objects(shard, unreadable);
-            if let Err(error) = directory.update_losses(lower).await {
+            if let Err(error) = registry.update_losses(lower).await {
                 tracing::warn!(%error, "failed to update the loss records");
             }
         }

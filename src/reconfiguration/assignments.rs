@@ -91,9 +91,9 @@ impl ReplicaAssignments {
     /// Returns the assignments of the first layout.
     #[must_use]
     pub fn first(owners: &[NodeId]) -> Self {
-        let seat =
+        let assignment =
             |node: &NodeId| ReplicaAssignment { node: *node, disk: None, since: Epoch::FIRST };
-        let owners = owners.iter().map(seat).collect();
+        let owners = owners.iter().map(assignment).collect();
         Self { epoch: Epoch::FIRST, owners, before: Vec::new(), leaving: BTreeSet::new() }
     }
 
@@ -112,7 +112,7 @@ impl ReplicaAssignments {
     /// Returns the assignment of `node`, if it is a replica.
     #[must_use]
     pub fn seat(&self, node: NodeId) -> Option<&ReplicaAssignment> {
-        self.owners.iter().find(|seat| seat.node == node)
+        self.owners.iter().find(|assignment| assignment.node == node)
     }
 
     /// Returns the assignments for the next epoch, `epoch`. Paxos must decide them as the direct
@@ -133,8 +133,10 @@ impl ReplicaAssignments {
             return Err(ReassignmentError::SeveralLeave);
         }
         let counting = &progress.counting;
-        let still_joining = || self.newcomers().filter(move |seat| !counting.contains(&seat.node));
-        if let Some(other) = still_joining().find(|seat| !departed.contains(&seat.node)) {
+        let still_joining =
+            || self.newcomers().filter(move |assignment| !counting.contains(&assignment.node));
+        if let Some(other) = still_joining().find(|assignment| !departed.contains(&assignment.node))
+        {
             return Err(ReassignmentError::Joining(other.node));
         }
         // A wiped disk can no longer serve stale data, so it counts as settled.
@@ -156,7 +158,9 @@ impl ReplicaAssignments {
 
     /// Iterates over the assignments that began in this epoch, which are the joining replicas.
     pub fn newcomers(&self) -> impl Iterator<Item = &ReplicaAssignment> {
-        self.owners.iter().filter(|seat| seat.since == self.epoch && !self.before.is_empty())
+        self.owners
+            .iter()
+            .filter(|assignment| assignment.since == self.epoch && !self.before.is_empty())
     }
 
     /// Returns whether `merged` intersects every majority of the previous epoch's replicas. If so,
@@ -171,7 +175,7 @@ impl ReplicaAssignments {
     /// and all earlier decisions are on a majority.
     #[must_use]
     pub fn is_over(&self, progress: &ReplicaProgress) -> bool {
-        self.newcomers().all(|seat| progress.counting.contains(&seat.node))
+        self.newcomers().all(|assignment| progress.counting.contains(&assignment.node))
             && self.are_decisions_on_majority(&progress.settled)
     }
 
@@ -194,8 +198,13 @@ impl ReplicaAssignments {
 
     /// Returns the nodes whose assignment ended with the previous epoch.
     fn departed(&self) -> BTreeSet<NodeId> {
-        let stays = |seat: &&ReplicaAssignment| self.owners.iter().any(|own| own == *seat);
-        self.before.iter().filter(|seat| !stays(seat)).map(|seat| seat.node).collect()
+        let stays =
+            |assignment: &&ReplicaAssignment| self.owners.iter().any(|own| own == *assignment);
+        self.before
+            .iter()
+            .filter(|assignment| !stays(assignment))
+            .map(|assignment| assignment.node)
+            .collect()
     }
 
     fn with_replicas(
@@ -205,7 +214,7 @@ impl ReplicaAssignments {
     ) -> Result<Self, ReassignmentError> {
         let mut owners: Vec<ReplicaAssignment> = Vec::with_capacity(proposed.len());
         for proposal in proposed {
-            let seat = match *proposal {
+            let assignment = match *proposal {
                 ProposedReplica::Kept(node) => {
                     *self.seat(node).ok_or(ReassignmentError::NotAnOwner(node))?
                 }
@@ -213,19 +222,19 @@ impl ReplicaAssignments {
                     ReplicaAssignment { node, disk: Some(disk), since: epoch }
                 }
             };
-            if owners.iter().any(|other| other.node == seat.node) {
-                return Err(ReassignmentError::SeatedTwice(seat.node));
+            if owners.iter().any(|other| other.node == assignment.node) {
+                return Err(ReassignmentError::SeatedTwice(assignment.node));
             }
-            owners.push(seat);
+            owners.push(assignment);
         }
         let mut next =
             Self { epoch, owners, before: self.owners.clone(), leaving: self.leaving.clone() };
         next.leaving.extend(next.departed());
-        next.leaving.retain(|node| !next.owners.iter().any(|seat| seat.node == *node));
+        next.leaving.retain(|node| !next.owners.iter().any(|assignment| assignment.node == *node));
         Ok(next)
     }
 }
 
-fn nodes(seats: &[ReplicaAssignment]) -> BTreeSet<NodeId> {
-    seats.iter().map(|seat| seat.node).collect()
+fn nodes(assignments: &[ReplicaAssignment]) -> BTreeSet<NodeId> {
+    assignments.iter().map(|assignment| assignment.node).collect()
 }

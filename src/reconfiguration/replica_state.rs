@@ -29,7 +29,8 @@ pub enum ReplicaStatus {
 pub struct ReplicaState {
     node: NodeId,
     disk: DiskId,
-    seats: ReplicaAssignments,
+    #[serde(rename = "seats")]
+    assignments: ReplicaAssignments,
     /// The start epoch of the assignment for which the replica last caught up.
     #[serde(rename = "whole_since")]
     caught_up_for: Option<Epoch>,
@@ -41,7 +42,7 @@ impl ReplicaState {
     /// Creates the state of a node that has no data and has just learned these assignments.
     #[must_use]
     pub const fn empty(node: NodeId, disk: DiskId, assignments: ReplicaAssignments) -> Self {
-        Self { node, disk, seats: assignments, caught_up_for: None, merged: BTreeSet::new() }
+        Self { node, disk, assignments, caught_up_for: None, merged: BTreeSet::new() }
     }
 
     /// Creates the state of a replica in the first layout, which counts immediately because there
@@ -73,17 +74,17 @@ impl ReplicaState {
     /// Returns the assignments of the epoch that the node serves.
     #[must_use]
     pub const fn seats(&self) -> &ReplicaAssignments {
-        &self.seats
+        &self.assignments
     }
 
     /// Adopts decided assignments, unless they belong to an earlier epoch. Within the same epoch,
     /// only the set of former replicas can shrink.
     pub fn follow(&mut self, decided: &ReplicaAssignments) {
-        if decided.epoch > self.seats.epoch {
-            self.seats = decided.clone();
+        if decided.epoch > self.assignments.epoch {
+            self.assignments = decided.clone();
             self.merged.clear();
-        } else if decided.epoch == self.seats.epoch {
-            self.seats.leaving.retain(|node| decided.leaving.contains(node));
+        } else if decided.epoch == self.assignments.epoch {
+            self.assignments.leaving.retain(|node| decided.leaving.contains(node));
         }
     }
 
@@ -93,13 +94,13 @@ impl ReplicaState {
     /// The check must run under the lock of the row that is read or written.
     #[must_use]
     pub fn serves(&self, epoch: Epoch) -> bool {
-        epoch == self.seats.epoch
+        epoch == self.assignments.epoch
     }
 
     /// Returns the replica's current status.
     #[must_use]
     pub fn worth(&self) -> ReplicaStatus {
-        self.worth_in(&self.seats)
+        self.worth_in(&self.assignments)
     }
 
     /// Returns the status that the replica would have after adopting these assignments.
@@ -118,7 +119,7 @@ impl ReplicaState {
     /// source.
     #[must_use]
     pub fn counted_before(&self) -> bool {
-        let mut before = self.seats.before.iter();
+        let mut before = self.assignments.before.iter();
         before.any(|assignment| {
             assignment.node == self.node && replica_counts(assignment.since, self.caught_up_for)
         })
@@ -129,11 +130,11 @@ impl ReplicaState {
     /// epoch](Self::counted_before).
     pub fn merge(&mut self, from: NodeId) {
         self.merged.insert(from);
-        let assignment = self.seats.seat(self.node);
+        let assignment = self.assignments.seat(self.node);
         // A wiped disk cannot join in the same epoch. Its predecessor may have voted in this epoch,
         // and the previous replicas do not know those votes.
         let new_assignment = assignment.filter(|assignment| {
-            assignment.since == self.seats.epoch && assignment.disk == Some(self.disk)
+            assignment.since == self.assignments.epoch && assignment.disk == Some(self.disk)
         });
         if let Some(assignment) = new_assignment
             && self.is_settled()
@@ -145,19 +146,23 @@ impl ReplicaState {
     /// Returns whether the replica holds every value that was decided before this epoch.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        has_merged_enough(&self.seats, &self.merged, self.counted_before().then_some(self.node))
+        has_merged_enough(
+            &self.assignments,
+            &self.merged,
+            self.counted_before().then_some(self.node),
+        )
     }
 
     /// Returns whether this former replica may be deleted. `counting` are the replicas that count
     /// toward quorums, and `merged_by` are the replicas that merged this one in the current epoch.
     #[must_use]
     pub fn may_drop(&self, counting: &BTreeSet<NodeId>, merged_by: &BTreeSet<NodeId>) -> bool {
-        may_drop_replica(&self.seats, self.node, counting, merged_by)
+        may_drop_replica(&self.assignments, self.node, counting, merged_by)
     }
 
     /// Returns whether this replica may purge the tombstones that the agreement covers.
     #[must_use]
     pub fn may_purge(&self, agreement: &PurgeAgreement) -> bool {
-        self.worth() == ReplicaStatus::Counts && may_purge_tombstones(&self.seats, agreement)
+        self.worth() == ReplicaStatus::Counts && may_purge_tombstones(&self.assignments, agreement)
     }
 }

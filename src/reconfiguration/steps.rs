@@ -178,7 +178,7 @@ struct NextLayoutBuilder<'a> {
 
 /// A proposed replica set for one replication factor.
 struct ReplicaProposal {
-    places: Vec<ProposedReplica>,
+    proposed_replicas: Vec<ProposedReplica>,
     /// The node that gains rows in this step, if any.
     joining: Option<NodeId>,
 }
@@ -207,8 +207,8 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     fn nodes_where(&self, predicate: impl Fn(&MoveProgress) -> bool) -> BTreeSet<NodeId> {
-        let report = self.input.told.iter().filter(|(_, report)| predicate(report));
-        report.map(|(node, _)| *node).collect()
+        let matching = self.input.told.iter().filter(|(_, matching)| predicate(matching));
+        matching.map(|(node, _)| *node).collect()
     }
 
     fn progress(&self, partition: Partition) -> ReplicaProgress {
@@ -239,12 +239,13 @@ impl<'a> NextLayoutBuilder<'a> {
             remove_replica(list.all(), node, wanted.all(), self.max_replication_factor)
         });
         let after_step = step_toward(list.all(), wanted.all(), self.max_replication_factor);
-        let owned = |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
+        let replicas_of =
+            |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
         let length_min = self.length_min.min(list.all().len());
         for next in
             after_removal.into_iter().chain(after_step).filter(|next| next.len() >= length_min)
         {
-            if owned(&next) == owned(list.all()) {
+            if replicas_of(&next) == replicas_of(list.all()) {
                 // Only fallback nodes change, so no new epoch is needed.
                 return self.set_list(partition, next);
             }
@@ -267,7 +268,7 @@ impl<'a> NextLayoutBuilder<'a> {
     /// Records the finished parts of a partition's current reassignment.
     fn record_progress(&mut self, partition: Partition) {
         let is_over = self.is_over(partition);
-        let emptied = self.nodes_where(|told| told.emptied.contains(&partition));
+        let emptied = self.nodes_where(|report| report.emptied.contains(&partition));
         let lost = &self.lost;
         let Some(reassignment) = self.next.course.shifts.get_mut(&partition) else { return };
         let before = reassignment.clone();
@@ -301,7 +302,7 @@ impl<'a> NextLayoutBuilder<'a> {
             false => ProposedReplica::Kept(*node),
         };
         ReplicaProposal {
-            places: next.iter().take(n).map(place).collect(),
+            proposed_replicas: next.iter().take(n).map(place).collect(),
             joining: next.iter().copied().find(has_gained),
         }
     }
@@ -313,15 +314,15 @@ impl<'a> NextLayoutBuilder<'a> {
             self.input.told.get(node).is_some_and(|report| report.learned.contains(&partition))
         };
         self.input.copies.iter().all(|&n| {
-            let ReplicaProposal { places, joining } = self.propose(partition, next, n);
+            let ReplicaProposal { proposed_replicas, joining } = self.propose(partition, next, n);
             let assignments = ReplicaAssignments::of(self.layout, partition, n);
-            let is_same = places.len() == assignments.owners.len()
-                && places
+            let is_same = proposed_replicas.len() == assignments.owners.len()
+                && proposed_replicas
                     .iter()
                     .zip(&assignments.owners)
                     .all(|(place, slot)| *place == ProposedReplica::Kept(slot.node));
             joining.iter().all(has_learned)
-                && (is_same || assignments.next(&places, &progress, self.epoch).is_ok())
+                && (is_same || assignments.next(&proposed_replicas, &progress, self.epoch).is_ok())
         })
     }
 
@@ -385,8 +386,8 @@ impl<'a> NextLayoutBuilder<'a> {
                 true => ProposedReplica::Kept(*node),
                 false => ProposedReplica::Given { node: *node, disk: DiskId::from_bytes([0; 16]) },
             };
-            let places: Vec<ProposedReplica> = nodes.iter().map(place).collect();
-            if let Ok(changed) = assignments.next(&places, &progress, self.epoch) {
+            let proposed_replicas: Vec<ProposedReplica> = nodes.iter().map(place).collect();
+            if let Ok(changed) = assignments.next(&proposed_replicas, &progress, self.epoch) {
                 let assignment = |slot: &ReplicaAssignment| LayoutAssignment {
                     node: slot.node,
                     since: slot.since,
@@ -465,7 +466,7 @@ impl<'a> NextLayoutBuilder<'a> {
                 && self.layout.shift(partition).is_none_or(Reassignment::is_over)
         };
         let stays = |member: &Member| target.member(member.node).is_some();
-        let deciders = self.layout.deciders();
+        let voters = self.layout.deciders();
         let lost = &self.lost;
         let is_drained = |member: &Member| {
             let report = self.input.told.get(&member.node);
@@ -473,8 +474,8 @@ impl<'a> NextLayoutBuilder<'a> {
         };
         let mut leaving_members = self.layout.members().iter().filter(|member| !stays(member));
         if self.layout.partitions().iter().all(is_at_target)
-            && deciders.shift.before.is_empty()
-            && deciders.nodes.iter().all(|node| target.member(*node).is_some())
+            && voters.shift.before.is_empty()
+            && voters.nodes.iter().all(|node| target.member(*node).is_some())
             && leaving_members.all(is_drained)
         {
             self.next.members = target.members().to_vec();

@@ -34,7 +34,7 @@ fn after(assignments: &ReplicaAssignments) -> Epoch {
 
 /// Builds a proposal in which current replicas stay and all other nodes join with their default
 /// disk.
-fn places(before: &ReplicaAssignments, names: &[u8]) -> Vec<ProposedReplica> {
+fn proposal(before: &ReplicaAssignments, names: &[u8]) -> Vec<ProposedReplica> {
     let place = |name: &u8| match before.seat(node(*name)) {
         Some(_) => ProposedReplica::Kept(node(*name)),
         None => ProposedReplica::Given { node: node(*name), disk: disk(*name) },
@@ -49,10 +49,10 @@ fn all(names: &[u8]) -> ReplicaProgress {
 /// Returns the next assignments, assuming that all current replicas are caught up.
 fn moved(before: &ReplicaAssignments, names: &[u8]) -> ReplicaAssignments {
     let progress = ReplicaProgress {
-        counting: before.owners.iter().map(|seat| seat.node).collect(),
-        settled: before.owners.iter().map(|seat| seat.node).collect(),
+        counting: before.owners.iter().map(|assignment| assignment.node).collect(),
+        settled: before.owners.iter().map(|assignment| assignment.node).collect(),
     };
-    before.next(&places(before, names), &progress, after(before)).unwrap()
+    before.next(&proposal(before, names), &progress, after(before)).unwrap()
 }
 
 fn initial_replica(name: u8, assignments: &ReplicaAssignments) -> ReplicaState {
@@ -115,7 +115,7 @@ fn change_after_a_removal_waits_for_a_settled_majority() {
     let next = |settled: &[u8]| {
         let progress = ReplicaProgress { counting: nodes(&[1, 2]), settled: nodes(settled) };
         assignments
-            .next(&places(&assignments, &[1]), &progress, after(&assignments))
+            .next(&proposal(&assignments, &[1]), &progress, after(&assignments))
             .map(|next| next.owners.len())
     };
 
@@ -124,14 +124,14 @@ fn change_after_a_removal_waits_for_a_settled_majority() {
 
     let swapped = moved(&first(&[1, 2, 3]), &[1, 2, 4]);
     let counting = ReplicaProgress { counting: nodes(&[1, 2, 4]), ..ReplicaProgress::default() };
-    assert!(swapped.next(&places(&swapped, &[1, 5, 4]), &counting, after(&swapped)).is_ok());
+    assert!(swapped.next(&proposal(&swapped, &[1, 5, 4]), &counting, after(&swapped)).is_ok());
 }
 
 #[test]
 fn only_the_joining_replica_may_be_replaced_during_a_join() {
     let assignments = moved(&first(&[1, 2, 3]), &[1, 2, 4]);
     let next = |names: &[u8]| {
-        assignments.next(&places(&assignments, names), &all(&[1, 2]), after(&assignments)).err()
+        assignments.next(&proposal(&assignments, names), &all(&[1, 2]), after(&assignments)).err()
     };
 
     assert_eq!(next(&[1, 2, 5]), None);
@@ -142,8 +142,8 @@ fn only_the_joining_replica_may_be_replaced_during_a_join() {
 #[test]
 fn unsafe_changes_are_rejected() {
     let assignments = first(&[1, 2, 3]);
-    let next = |places: &[ProposedReplica]| {
-        assignments.next(places, &all(&[1, 2, 3]), after(&assignments)).err()
+    let next = |proposal: &[ProposedReplica]| {
+        assignments.next(proposal, &all(&[1, 2, 3]), after(&assignments)).err()
     };
     let kept = |name| ProposedReplica::Kept(node(name));
 
@@ -176,22 +176,25 @@ fn wiped_disk_joins_only_in_a_later_epoch() {
 #[test]
 fn former_replica_stays_until_handed_off_and_blocks_purges() {
     let assignments = moved(&first(&[1, 2, 3]), &[1, 2, 4]);
-    let mut leaver = initial_replica(3, &first(&[1, 2, 3]));
+    let mut former_replica = initial_replica(3, &first(&[1, 2, 3]));
     let mut replica = initial_replica(1, &first(&[1, 2, 3]));
-    assert!(!leaver.may_drop(&nodes(&[1, 2, 3]), &nodes(&[1, 2])), "the node is still assigned");
-    leaver.follow(&assignments);
+    assert!(
+        !former_replica.may_drop(&nodes(&[1, 2, 3]), &nodes(&[1, 2])),
+        "the node is still assigned"
+    );
+    former_replica.follow(&assignments);
     replica.follow(&assignments);
     let agreed = |epoch| PurgeAgreement { epoch, owners: nodes(&[1, 2, 4]) };
 
     assert!(
-        !leaver.may_drop(&nodes(&[1, 2]), &nodes(&[1, 2])),
+        !former_replica.may_drop(&nodes(&[1, 2]), &nodes(&[1, 2])),
         "the joining replica may need the data"
     );
     assert!(
-        !leaver.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1])),
+        !former_replica.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1])),
         "only a minority has merged the data"
     );
-    assert!(leaver.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1, 4])));
+    assert!(former_replica.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1, 4])));
     assert!(!replica.may_purge(&agreed(assignments.epoch)));
 
     replica.follow(&assignments.without_copy_of(node(3)));
@@ -247,7 +250,7 @@ proptest! {
                         counting: nodes_where(|state| state.worth() == ReplicaStatus::Counts),
                         settled: nodes_where(ReplicaState::is_settled),
                     };
-                    let next = assignments.next(&places(&assignments, &names), &progress, after(&assignments));
+                    let next = assignments.next(&proposal(&assignments, &names), &progress, after(&assignments));
                     assignments = next.unwrap_or(assignments);
                 }
                 Event::Merge { to, from } => {

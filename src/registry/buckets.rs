@@ -134,7 +134,7 @@ impl Registry {
         params.validate()?;
         self.finish_pending_deletion(&params.name).await?;
         let _row_lock = self.lock_row(TableId::Buckets, params.name.as_str()).await;
-        let existing = self.copy.bucket_row(params.name.as_str());
+        let existing = self.cache.bucket_row(params.name.as_str());
         let mut row = params.row(self.coordinator.site());
         match &existing {
             Some(existing) if existing.state == BucketState::Deleting => {
@@ -149,7 +149,7 @@ impl Registry {
             }
             Some(existing) => {
                 row.epoch = existing.epoch.saturating_add(1);
-                row.former = existing.predecessors_for_successor();
+                row.former = existing.predecessors_including_self();
                 // Leftover data of the previous bucket keeps its replica count, so its erasure
                 // codes must stay known.
                 let codes = existing.settings.codes.clone();
@@ -167,7 +167,7 @@ impl Registry {
         name: &BucketName,
         id: BucketId,
     ) -> Result<BucketRow, RegistryError> {
-        let row = self.copy.bucket_row(name.as_str()).filter(|row| row.id == id);
+        let row = self.cache.bucket_row(name.as_str()).filter(|row| row.id == id);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
         match row.state {
             BucketState::Active => Ok(row),

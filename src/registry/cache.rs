@@ -17,7 +17,7 @@ use crate::replication::{
 use crate::store::Rows;
 use crate::types::BucketId;
 
-use super::named_keys::is_key;
+use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
 use super::replicated_tables::TABLES;
 use super::root::ROOT_OWNER_ID;
@@ -103,7 +103,8 @@ impl RegistryCache {
         }
         if table == TableId::Credentials {
             let mut live = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
-            tables.is_locked = live.peek().is_some() && live.all(|(_, open)| open.is_none());
+            tables.is_locked =
+                live.peek().is_some() && live.all(|(_, decrypted)| decrypted.is_none());
         }
     }
 
@@ -230,7 +231,7 @@ impl RegistryCache {
     }
 
     pub(super) fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
-        if is_key(access_key_id) { None } else { self.entry(access_key_id) }
+        if is_named_key_id(access_key_id) { None } else { self.entry(access_key_id) }
     }
 
     /// Returns the credential or named key stored under `id`.
@@ -286,9 +287,11 @@ impl RegistryCache {
     /// Returns the access key IDs of the credentials whose secrets cannot be decrypted.
     pub(super) fn undecryptable_ids(&self) -> Vec<String> {
         let tables = self.tables.read();
-        let undecryptable_ids =
-            tables.credentials.iter().filter(|(_, (row, open))| is_live(row) && open.is_none());
-        undecryptable_ids.map(|(id, _)| id.clone()).collect()
+        let undecryptable = tables
+            .credentials
+            .iter()
+            .filter(|(_, (row, decrypted))| is_live(row) && decrypted.is_none());
+        undecryptable.map(|(id, _)| id.clone()).collect()
     }
 
     /// Returns whether credentials exist but none of them can be decrypted.
@@ -301,7 +304,7 @@ impl RegistryCache {
         let mut credentials: Vec<_> = tables
             .credentials
             .values()
-            .filter(|(row, _)| !row.deleted && !is_key(&row.access_key_id))
+            .filter(|(row, _)| !row.deleted && !is_named_key_id(&row.access_key_id))
             .filter_map(|(_, credential)| credential.clone())
             .collect();
         credentials.sort_by(|a, b| (&a.name, &a.access_key_id).cmp(&(&b.name, &b.access_key_id)));
@@ -350,7 +353,7 @@ impl Tables {
     /// After a bucket stops being `strong`, its last-write-wins writes ignore Paxos promises. Paxos
     /// rounds must then stop, because they could overwrite those writes. A deleted bucket accepts
     /// no writes.
-    fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
+    fn replication_mode(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {
             None => return ReplicationMode::Unknown,
@@ -377,8 +380,8 @@ impl Guard for RegistryCache {
         let cached =
             bucket_of(&incoming.row.routing).and_then(|bucket| tables.states.get(&bucket).copied());
         let uses_paxos = || {
-            let regime = tables.regime(incoming.row.table, &incoming.row.routing);
-            matches!(regime, ReplicationMode::Unknown | ReplicationMode::Rounds(_))
+            let mode = tables.replication_mode(incoming.row.table, &incoming.row.routing);
+            matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_))
         };
         match (cached, incoming.purpose) {
             // Repair delivers earlier writes to every replica, even to one that does not know the
@@ -416,7 +419,7 @@ impl Guard for RegistryCache {
     }
 
     fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
-        self.tables.read().regime(table, routing)
+        self.tables.read().replication_mode(table, routing)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::replication::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
 use super::error::RegistryError;
-use super::named_keys::is_key;
+use super::named_keys::is_named_key_id;
 use super::records::{Credential, OwnerId};
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::root::ROOT_OWNER_ID;
@@ -60,7 +60,7 @@ impl Registry {
         let (access_key_id, secret) =
             supplied.unwrap_or_else(|| generate_credential(&*self.coordinator.site().entropy));
         let _row_lock = self.lock_row(TableId::Credentials, &access_key_id).await;
-        let existing = self.copy.credential_row(&access_key_id);
+        let existing = self.cache.credential_row(&access_key_id);
         if existing.as_ref().is_some_and(|existing| !existing.deleted) {
             return Err(RegistryError::CredentialExists);
         }
@@ -76,7 +76,7 @@ impl Registry {
         secret: &str,
     ) -> Result<CredentialRow, RegistryError> {
         let context = self.coordinator.site();
-        let sealed = self.copy.secrets().encrypt_with(
+        let sealed = self.cache.secrets().encrypt_with(
             self.active_secret(),
             access_key_id,
             secret,
@@ -123,8 +123,8 @@ impl Registry {
         secret: &str,
     ) -> Result<(), RegistryError> {
         let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
-        let existing = self.copy.credential_row(access_key_id);
-        let existing = existing.filter(|row| !row.deleted && !is_key(access_key_id));
+        let existing = self.cache.credential_row(access_key_id);
+        let existing = existing.filter(|row| !row.deleted && !is_named_key_id(access_key_id));
         let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
         let sealed_secret = self.new_credential(access_key_id, secret)?.sealed_secret;
         let row = CredentialRow { sealed_secret, ..existing.clone() };
@@ -152,7 +152,7 @@ impl Registry {
         quota: Quota,
     ) -> Result<(), RegistryError> {
         let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
-        let existing = self.copy.credential_row(access_key_id).filter(|row| !row.deleted);
+        let existing = self.cache.credential_row(access_key_id).filter(|row| !row.deleted);
         let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
         let row = CredentialRow { quota, ..existing.clone() };
         self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
@@ -164,7 +164,7 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
-        match is_key(access_key_id) {
+        match is_named_key_id(access_key_id) {
             true => Err(RegistryError::NoSuchCredential),
             false => self.delete_credential_row(access_key_id).await,
         }
@@ -181,7 +181,7 @@ impl Registry {
         access_key_id: &str,
     ) -> Result<(), RegistryError> {
         let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
-        let row = self.copy.credential_row(access_key_id).filter(|row| !row.deleted);
+        let row = self.cache.credential_row(access_key_id).filter(|row| !row.deleted);
         let row = row.ok_or(RegistryError::NoSuchCredential)?;
         self.replace(Some(&row), &row.to_tombstone(), Propagation::Quorum).await.map(drop)
     }

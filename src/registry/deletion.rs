@@ -71,7 +71,7 @@ impl Registry {
         predicate: impl FnOnce(&BucketRow) -> bool + Send,
     ) -> Result<(), RegistryError> {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
-        let row = self.copy.bucket_row(name.as_str()).filter(predicate);
+        let row = self.cache.bucket_row(name.as_str()).filter(predicate);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
         // The epoch is incremented, because an earlier Paxos round could otherwise still commit a
         // value that only one replica had accepted.
@@ -81,7 +81,7 @@ impl Registry {
         probe::crash_point("bucket fenced, not yet deleted");
         // Another member may have started its own deletion since. This deletion continues only if
         // its own fence is still in place.
-        let fenced = self.copy.bucket_row(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;
+        let fenced = self.cache.bucket_row(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;
         let is_own = (fenced.id, fenced.epoch) == (row.id, epoch);
         if fenced.state != BucketState::Deleting || !is_own {
             drop(row_lock);
@@ -156,7 +156,7 @@ impl Registry {
         let clock = &self.coordinator.site().clock;
         let deadline = deadline_in(&**clock, self.coordinator.patience().answer);
         loop {
-            let row = self.copy.bucket_row(name.as_str()).filter(|row| row.id == id);
+            let row = self.cache.bucket_row(name.as_str()).filter(|row| row.id == id);
             match row.map(|row| row.state) {
                 None | Some(BucketState::Deleted) => return Ok(()),
                 Some(BucketState::Active) => return Err(RegistryError::Superseded),
@@ -180,7 +180,7 @@ impl Registry {
         &self,
         name: &BucketName,
     ) -> Result<(), RegistryError> {
-        let row = self.copy.bucket_row(name.as_str());
+        let row = self.cache.bucket_row(name.as_str());
         if row.is_none_or(|row| row.state != BucketState::Deleting) {
             return Ok(());
         }
@@ -228,8 +228,8 @@ impl Registry {
             is_coordinator
                 && (peers.liveness(origin) == Liveness::Down || !peers.takes_writes(origin))
         };
-        for name in self.copy.bucket_names_where(|row| row.state == BucketState::Deleting) {
-            let origin = self.copy.bucket_row(name.as_str()).map(|row| row.version.origin().node);
+        for name in self.cache.bucket_names_where(|row| row.state == BucketState::Deleting) {
+            let origin = self.cache.bucket_row(name.as_str()).map(|row| row.version.origin().node);
             if !origin.is_some_and(|origin| origin == me || is_unavailable(origin)) {
                 continue;
             }

@@ -29,7 +29,7 @@ use crate::types::NodeId;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
-use super::replicated_tables::{TABLES, full_copy_write, paxos_read, tables_in};
+use super::replicated_tables::{TABLES, paxos_read, registry_row_write, tables_in};
 use super::service::Registry;
 
 /// Interval between exchanges with a peer.
@@ -148,10 +148,10 @@ impl Registry {
         &self,
         table: TableId,
     ) -> Result<TableSummary, ReplicationError> {
-        let edition = self.coordinator.replica().rows().edition(table.family());
+        let version = self.coordinator.replica().rows().edition(table.family());
         let cached = self.summaries.lock().get(&table).cloned();
         if let Some((_, summary)) =
-            cached.filter(|(cached_edition, _)| Some(*cached_edition) == edition)
+            cached.filter(|(cached_version, _)| Some(*cached_version) == version)
         {
             return Ok(summary);
         }
@@ -160,7 +160,7 @@ impl Registry {
             undecided: local.0.undecided.into_keys().collect(),
         });
         let summary = summary.await?;
-        self.summaries.lock().extend(edition.map(|edition| (table, (edition, summary.clone()))));
+        self.summaries.lock().extend(version.map(|version| (table, (version, summary.clone()))));
         Ok(summary)
     }
 
@@ -301,13 +301,13 @@ impl Registry {
                 // The row is stored only as an accepted value. If a promise rejects it, a later
                 // Paxos round has seen the value or will see it.
                 let purpose = WritePurpose::Exchange { floor: HybridTime::default() };
-                let write = full_copy_write(&row, purpose, &record);
+                let write = registry_row_write(&row, purpose, &record);
                 if let Err(error) = replica.write(write).await {
                     tracing::debug!(%peer, ?table, %error, "failed to store a peer's vote");
                 }
             }
             let Some(decided) = decided else { continue };
-            let write = full_copy_write(&row, WritePurpose::Repair, decided);
+            let write = registry_row_write(&row, WritePurpose::Repair, decided);
             match replica.write(write).await {
                 Ok(_) => {}
                 // A disk failure aborts the exchange, so that this node does not count as
@@ -332,7 +332,7 @@ impl Registry {
                 if merged {
                     self.coordinator.note_compared(peer, started);
                 }
-                self.freshness.compared(peer, at);
+                self.freshness.record_comparison(peer, at);
             }
             Err(error) => {
                 tracing::debug!(%peer, %error, "failed to compare the registry with a peer")
@@ -382,7 +382,7 @@ impl Registry {
             probe::sometimes("a member resolves a registry change that it accepted");
             coordinator
                 .replica()
-                .write(full_copy_write(&row, WritePurpose::Repair, &record))
+                .write(registry_row_write(&row, WritePurpose::Repair, &record))
                 .await?;
         }
         Ok(())

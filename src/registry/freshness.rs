@@ -22,7 +22,7 @@ const PERSIST_INTERVAL_MS: u64 = 60_000;
 #[derive(Default)]
 struct State {
     /// Time of the last comparison with each member.
-    compared: BTreeMap<NodeId, UnixMillis>,
+    last_comparisons: BTreeMap<NodeId, UnixMillis>,
     /// Unix time in milliseconds as of which this node has synced with a majority, or zero if it
     /// never has.
     fresh_as_of: u64,
@@ -54,8 +54,8 @@ impl Freshness {
     }
 
     /// Records that the local replica held everything that `peer` held at `now`.
-    pub(super) fn compared(&self, peer: NodeId, now: UnixMillis) {
-        self.state.lock().compared.insert(peer, now);
+    pub(super) fn record_comparison(&self, peer: NodeId, now: UnixMillis) {
+        self.state.lock().last_comparisons.insert(peer, now);
     }
 
     /// Recomputes the time as of which this node has synced with a majority of `voters`, counting
@@ -71,8 +71,8 @@ impl Freshness {
         now: UnixMillis,
     ) -> Result<(), StoreError> {
         let mut state = self.state.lock();
-        state.compared.insert(me, now);
-        let times = voters.iter().filter_map(|member| state.compared.get(member));
+        state.last_comparisons.insert(me, now);
+        let times = voters.iter().filter_map(|member| state.last_comparisons.get(member));
         let mut times: Vec<u64> = times.map(|time| time.0).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         let Some(&time) = times.get(voters.len() / 2) else { return Ok(()) };

@@ -142,7 +142,7 @@ impl Registry {
             let is_marked = row.sloppy_until == Some(sloppy_until);
             is_marked && row.state == BucketState::Active && (row.id, row.epoch) == (id, epoch)
         };
-        let row = self.copy.bucket_row(name.as_str()).filter(is_same);
+        let row = self.cache.bucket_row(name.as_str()).filter(is_same);
         let Some(row) = row else { return Ok(()) };
         let marked = BucketRow { sloppy_until: next, ..row.clone() };
         self.replace(Some(&row), &marked, propagation).await.map(drop)
@@ -167,7 +167,7 @@ impl Registry {
         let was_sloppy = |row: &BucketRow| !row.level.is_sloppy() && row.sloppy_until.is_some();
         let is_in_transition =
             |row: &BucketRow| row.state == BucketState::Active && was_sloppy(row);
-        for name in self.copy.bucket_names_where(is_in_transition) {
+        for name in self.cache.bucket_names_where(is_in_transition) {
             if let Err(error) = self.advance_level_transition(&name).await {
                 tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
@@ -180,7 +180,7 @@ impl Registry {
     /// once every earlier write has reached all its replicas. The bucket then behaves as if it had
     /// never been sloppy, and can be deleted while a member is down.
     async fn advance_level_transition(&self, name: &BucketName) -> Result<(), RegistryError> {
-        let row = self.copy.bucket_row(name.as_str());
+        let row = self.cache.bucket_row(name.as_str());
         let Some(BucketRow { id, epoch, sloppy_until: Some(sloppy_until), .. }) = row else {
             return Ok(());
         };

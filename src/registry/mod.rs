@@ -51,7 +51,7 @@ pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;
 
 pub(crate) use changes::call_peer;
-pub(crate) use named_keys::is_key as is_named_key;
+pub(crate) use named_keys::is_named_key_id as is_named_key;
 pub(crate) use shards::{bucket_of, routing_of, shards};
 
 #[doc(hidden)]

@@ -112,7 +112,7 @@ pub struct NamedKey {
 }
 
 /// Returns whether `id` identifies a named key rather than a credential.
-pub(crate) fn is_key(id: &str) -> bool {
+pub(crate) fn is_named_key_id(id: &str) -> bool {
     id.starts_with(KEY_ID_PREFIX)
 }
 
@@ -142,7 +142,7 @@ impl Registry {
     pub fn encrypts_all(&self) -> bool {
         // The row counts even if it cannot be decrypted, because a missing secret must not turn
         // encryption off.
-        self.copy.credential_row(ENCRYPT_ALL_MARKER).is_some_and(|row| !row.deleted)
+        self.cache.credential_row(ENCRYPT_ALL_MARKER).is_some_and(|row| !row.deleted)
     }
 
     /// Turns on encryption for all new data.
@@ -190,7 +190,7 @@ impl Registry {
     /// Returns all key generations that are not retired, sorted by name and generation.
     #[must_use]
     pub fn named_keys(&self) -> Vec<NamedKey> {
-        let stored = self.copy.entries_with_prefix(KEY_ID_PREFIX);
+        let stored = self.cache.entries_with_prefix(KEY_ID_PREFIX);
         let mut keys: Vec<_> =
             stored.iter().filter_map(|stored| NamedKey::from_credential(stored)).collect();
         keys.sort_by(|a, b| (&a.name, a.generation).cmp(&(&b.name, b.generation)));
@@ -200,7 +200,7 @@ impl Registry {
     /// Returns one generation of a key, unless it was retired.
     #[must_use]
     pub fn named_key(&self, name: &KeyName, generation: u32) -> Option<NamedKey> {
-        self.copy
+        self.cache
             .entry(&id_of(name, generation))
             .and_then(|stored| NamedKey::from_credential(&stored))
     }
@@ -208,7 +208,7 @@ impl Registry {
     /// Returns the newest generation of a key that has not been retired.
     #[must_use]
     pub fn newest_key(&self, name: &KeyName) -> Option<NamedKey> {
-        let stored = self.copy.entries_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));
+        let stored = self.cache.entries_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));
         stored
             .iter()
             .filter_map(|stored| NamedKey::from_credential(stored))
@@ -261,7 +261,7 @@ impl Registry {
         self.require_encryption_support()?;
         // Generation numbers are never reused, so that data wrapped with a retired generation is
         // not mistaken for corrupt data.
-        let ids = self.copy.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));
+        let ids = self.cache.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));
         let last = ids.iter().filter_map(|id| parse_id(id)).map(|(_, generation)| generation).max();
         let generation = last.unwrap_or(0).saturating_add(1);
         let (label, id) = (format!("key {name}"), id_of(name, generation));
@@ -274,7 +274,7 @@ impl Registry {
     /// not count as retired.
     #[must_use]
     pub fn is_key_retired(&self, name: &KeyName, generation: u32) -> bool {
-        self.copy.credential_row(&id_of(name, generation)).is_some_and(|row| row.deleted)
+        self.cache.credential_row(&id_of(name, generation)).is_some_and(|row| row.deleted)
     }
 
     /// Fetches and merges the keys, credentials and buckets from `peer`.

@@ -55,7 +55,7 @@ static NO_BYTES: Bytes = Bytes::new();
 
 /// Builds a replica write for a row of a fully replicated table. [`WritePurpose::Repair`] marks the
 /// record as committed.
-pub(super) fn full_copy_write<'a>(
+pub(super) fn registry_row_write<'a>(
     row: &'a RowKey,
     purpose: WritePurpose,
     record: &'a Bytes,
@@ -217,7 +217,7 @@ impl Registry {
     ) -> Result<MissedMembers, RegistryError> {
         let coordinator = &self.coordinator;
         let (me, layout) = (coordinator.site().node, coordinator.layout()?);
-        let committed = full_copy_write(row, WritePurpose::Repair, &record);
+        let committed = registry_row_write(row, WritePurpose::Repair, &record);
         let local_result = coordinator.replica().write(committed).await;
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let may_miss = propagation.may_miss(members.len());

@@ -92,7 +92,7 @@ impl Registry {
         if existing.is_some_and(|existing| existing.secret_access_key == secret) {
             return Ok(());
         }
-        let previous = self.copy.credential_row(&access_key_id);
+        let previous = self.cache.credential_row(&access_key_id);
         let new = self.new_credential(&access_key_id, &secret)?;
         let row = match previous.clone().filter(|existing| !existing.deleted) {
             Some(CredentialRow { owner, name, quota, .. }) => {

@@ -141,7 +141,7 @@ impl BucketRow {
 
     /// Returns the IDs of the deleted buckets with this name, including this bucket, to be stored
     /// in the row of a re-created bucket.
-    pub(super) fn predecessors_for_successor(&self) -> Vec<BucketId> {
+    pub(super) fn predecessors_including_self(&self) -> Vec<BucketId> {
         let surplus = (self.former.len() + 1).saturating_sub(MAX_PREDECESSORS);
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()
     }

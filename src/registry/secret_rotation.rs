@@ -74,17 +74,17 @@ fn internal(error: SecretDecryptionError) -> RegistryError {
 
 impl Registry {
     fn role_of(&self, row: &CredentialRow) -> Option<SecretRole> {
-        self.copy.secrets().role_of(&row.access_key_id, &row.sealed_secret)
+        self.cache.secrets().role_of(&row.access_key_id, &row.sealed_secret)
     }
 
     /// Returns the secret with which this node encrypts new rows.
     pub(super) fn active_secret(&self) -> SecretRole {
-        if self.copy.secrets().fingerprint(SecretRole::Previous).is_none() {
+        if self.cache.secrets().fingerprint(SecretRole::Previous).is_none() {
             return SecretRole::Current;
         }
         let from_marker =
-            self.copy.credential_row(ROTATION_MARKER_ID).and_then(|row| self.role_of(&row));
-        let from_rows = || self.copy.live_rows().iter().find_map(|row| self.role_of(row));
+            self.cache.credential_row(ROTATION_MARKER_ID).and_then(|row| self.role_of(&row));
+        let from_rows = || self.cache.live_rows().iter().find_map(|row| self.role_of(row));
         // If there are no rows, peers may still have only the previous secret. If rows exist and
         // neither secret decrypts any of them, the previous secret does not belong to this cluster
         // and must not be used.
@@ -95,14 +95,14 @@ impl Registry {
     /// Returns this node's secret fingerprints and the rows that depend on each secret.
     #[must_use]
     pub fn secret_state(&self) -> SecretState {
-        let secrets = self.copy.secrets();
+        let secrets = self.cache.secrets();
         let mut state = SecretState {
             current: secrets.fingerprint(SecretRole::Current).unwrap_or_default(),
             previous: secrets.fingerprint(SecretRole::Previous),
             seals_under_previous: self.active_secret() == SecretRole::Previous,
             ..SecretState::default()
         };
-        for row in self.copy.live_rows() {
+        for row in self.cache.live_rows() {
             match self.role_of(&row) {
                 Some(SecretRole::Current) => {}
                 Some(SecretRole::Previous) => state.under_previous.add(row.access_key_id),
@@ -139,7 +139,7 @@ impl Registry {
     /// safe to retry.
     pub async fn rewrap_secrets(&self) -> Result<u64, RegistryError> {
         self.rewrap_row(ROTATION_MARKER_ID).await?;
-        let mut rows = self.copy.live_rows();
+        let mut rows = self.cache.live_rows();
         rows.retain(|row| self.role_of(row) == Some(SecretRole::Previous));
         rows.truncate(REWRAP_BATCH);
         for row in &rows {
@@ -152,7 +152,7 @@ impl Registry {
         let _row_lock = self.lock_row(TableId::Credentials, id).await;
         let mut attempts = 1;
         loop {
-            let existing = self.copy.credential_row(id);
+            let existing = self.cache.credential_row(id);
             let Some(next) = self.rewrapped(id, existing.as_ref())? else { return Ok(()) };
             match self.replace(existing.as_ref(), &next, Propagation::Quorum).await {
                 Err(RegistryError::Superseded | RegistryError::Overtaken)
@@ -171,7 +171,7 @@ impl Registry {
         id: &str,
         existing: Option<&CredentialRow>,
     ) -> Result<Option<CredentialRow>, RegistryError> {
-        let (secrets, entropy) = (self.copy.secrets(), &*self.coordinator.site().entropy);
+        let (secrets, entropy) = (self.cache.secrets(), &*self.coordinator.site().entropy);
         let (row, plaintext) = match existing.map(|row| (row, self.role_of(row))) {
             Some((_, Some(SecretRole::Current))) => return Ok(None),
             Some((row, Some(SecretRole::Previous))) => {

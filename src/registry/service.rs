@@ -19,7 +19,7 @@ use super::settings::Quota;
 #[derive(Clone)]
 pub struct Registry {
     pub(super) coordinator: Coordinator,
-    pub(super) copy: Arc<RegistryCache>,
+    pub(super) cache: Arc<RegistryCache>,
     pub(super) freshness: Arc<Freshness>,
     pub(super) row_locks: Arc<RowLocks>,
     pub(super) summaries: Arc<TableSummaries>,
@@ -37,7 +37,7 @@ impl Registry {
         Tables::default().with::<BucketRow>().with::<CredentialRow>()
     }
 
-    /// Creates the registry. `copy` is the cache that tracks the local replica of `coordinator`.
+    /// Creates the registry. `cache` is the cache that tracks the local replica of `coordinator`.
     ///
     /// The registry authorizes requests for up to `max_staleness` while the node is cut off from
     /// the majority. It serves lookups immediately, but does no background work until its workers
@@ -47,14 +47,14 @@ impl Registry {
     /// Returns an error if the stored freshness time cannot be read.
     pub fn new(
         coordinator: Coordinator,
-        copy: Arc<RegistryCache>,
+        cache: Arc<RegistryCache>,
         contents: Arc<dyn EmptinessCheck>,
         max_staleness: Duration,
     ) -> Result<Self, ReplicationError> {
         let meta = Arc::clone(coordinator.replica().rows().meta());
         let freshness = Freshness::open(meta, max_staleness)?;
         let (row_locks, summaries, repair) = <_>::default();
-        Ok(Self { coordinator, copy, freshness, row_locks, summaries, contents, repair })
+        Ok(Self { coordinator, cache, freshness, row_locks, summaries, contents, repair })
     }
 
     /// Connects the repair service, which reports whether replicas were verified in sync. Only the
@@ -86,7 +86,7 @@ impl Registry {
         };
         let stale = self.freshness.check(members, self.coordinator.site().clock.wall()).err();
         stale.or_else(|| {
-            self.copy.is_locked().then(|| {
+            self.cache.is_locked().then(|| {
                 "cannot authenticate any client, because the credentials were encrypted with a \
                  different cluster.secret; restart the nodes with the previous secret"
                     .to_owned()
@@ -98,76 +98,76 @@ impl Registry {
     /// buckets.
     #[must_use]
     pub const fn copy(&self) -> &Arc<RegistryCache> {
-        &self.copy
+        &self.cache
     }
 
     /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
     /// during its emptiness check, while its replicas reject writes.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
-        self.copy.bucket(name)
+        self.cache.bucket(name)
     }
 
     /// Returns the bucket with this ID, unless it was deleted.
     #[must_use]
     pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
-        self.copy.bucket_by_id(id)
+        self.cache.bucket_by_id(id)
     }
 
     /// Returns all buckets, sorted by name.
     #[must_use]
     pub fn buckets(&self) -> Vec<Arc<BucketRecord>> {
-        self.copy.buckets()
+        self.cache.buckets()
     }
 
     /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are
     /// included, because their tombstones remain.
     #[must_use]
     pub fn copies_ever(&self) -> Vec<u8> {
-        self.copy.copies_ever()
+        self.cache.copies_ever()
     }
 
     /// Returns whether a bucket is known to be permanently deleted.
     #[must_use]
     pub fn is_deleted(&self, bucket: BucketId) -> bool {
-        self.copy.is_deleted(bucket)
+        self.cache.is_deleted(bucket)
     }
 
     /// Returns the credential with this access key ID.
     #[must_use]
     pub fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
-        self.copy.credential(access_key_id)
+        self.cache.credential(access_key_id)
     }
 
     /// Returns the credential that represents `owner`, unless it was deleted.
     #[must_use]
     pub fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
-        self.copy.credential_of(owner)
+        self.cache.credential_of(owner)
     }
 
     /// Returns the name of `owner`'s credential and the combined quota for its buckets, or `None`
     /// if there is no quota.
     #[must_use]
     pub fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
-        self.copy.quota_of(owner)
+        self.cache.quota_of(owner)
     }
 
     /// Returns all credentials, sorted by name.
     #[must_use]
     pub fn credentials(&self) -> Vec<Arc<Credential>> {
-        self.copy.credentials()
+        self.cache.credentials()
     }
 
     /// Returns whether credentials exist but this node's secrets decrypt none of them.
     #[must_use]
     pub fn is_locked(&self) -> bool {
-        self.copy.is_locked()
+        self.cache.is_locked()
     }
 
     /// Returns the access key IDs of credentials that were encrypted with a `cluster.secret` that
     /// this node does not have. Such credentials cannot be used to sign requests.
     #[must_use]
     pub fn sealed_credentials(&self) -> Vec<String> {
-        self.copy.undecryptable_ids()
+        self.cache.undecryptable_ids()
     }
 }

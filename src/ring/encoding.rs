@@ -79,7 +79,7 @@ impl TryFrom<UncheckedLayout> for Layout {
             return Err(LayoutError::Unsound("its members are not sorted by node ID"));
         }
         let cells = pairs.iter().map(|pair| u16::from_le_bytes(*pair)).collect();
-        let lists = Lists { cells, course: read.course.unwrap_or_default() };
+        let lists = Lists { cells, rebalance: read.course.unwrap_or_default() };
         let (cluster, version, partitions) = (read.cluster, read.version, read.partitions);
         let layout = Self::from_parts(cluster, version, partitions, read.members, lists)?;
         if layout.digest() != *read.digest {

@@ -52,7 +52,10 @@ impl Layout {
     /// current list.
     #[must_use]
     pub fn is_shrinking(&self) -> bool {
-        self.course().goal.as_ref().is_some_and(|goal| goal.shortest_list() < self.shortest_list())
+        self.course()
+            .goal
+            .as_ref()
+            .is_some_and(|target| target.shortest_list() < self.shortest_list())
     }
 
     /// Returns the largest number of fragments of `code` that one zone holds in `partition`.

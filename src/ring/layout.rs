@@ -48,7 +48,7 @@ pub struct Layout {
     // lists are padded with `VACANT`.
     lists: Vec<u16>,
     list_length: usize,
-    course: Rebalance,
+    rebalance: Rebalance,
     digest: [u8; 16],
 }
 
@@ -92,9 +92,9 @@ impl Layout {
     pub fn succeeded(&self, next: LayoutDraft) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
-        let LayoutDraft { members, lists, course } = next;
+        let LayoutDraft { members, lists, course: rebalance } = next;
         let members = sort_and_validate_members(members)?;
-        if course.deciders.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
+        if rebalance.deciders.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
             return Err(LayoutError::Unsound("it has no metadata voters"));
         }
         let width = lists.iter().map(Vec::len).max().unwrap_or(0).min(LIST_LENGTH_MAX);
@@ -116,31 +116,37 @@ impl Layout {
             cells.resize(row_end, VACANT);
         }
         let version = LayoutVersion(version);
-        Self::from_parts(self.cluster, version, self.partitions, members, Lists { cells, course })
+        Self::from_parts(
+            self.cluster,
+            version,
+            self.partitions,
+            members,
+            Lists { cells, rebalance },
+        )
     }
 
     /// Returns the rebalance state.
     #[must_use]
     pub const fn course(&self) -> &Rebalance {
-        &self.course
+        &self.rebalance
     }
 
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
     pub fn shift(&self, partition: Partition) -> Option<&Reassignment> {
-        self.course.shifts.get(&partition)
+        self.rebalance.shifts.get(&partition)
     }
 
     /// Returns the current epoch of a partition.
     #[must_use]
     pub fn epoch(&self, partition: Partition) -> Epoch {
-        self.shift(partition).map_or(Epoch::FIRST, |shift| shift.epoch)
+        self.shift(partition).map_or(Epoch::FIRST, |reassignment| reassignment.epoch)
     }
 
     /// Returns the metadata voters.
     #[must_use]
     pub fn deciders(&self) -> VoterSet {
-        self.course.deciders.clone().unwrap_or_else(|| VoterSet {
+        self.rebalance.deciders.clone().unwrap_or_else(|| VoterSet {
             nodes: self
                 .members
                 .iter()
@@ -206,8 +212,10 @@ impl Layout {
     pub fn owned_by(&self, node: NodeId, n: usize) -> impl Iterator<Item = Partition> + '_ {
         let index = self.members.binary_search_by_key(&node, |member| member.node).ok();
         self.partitions.iter().filter(move |partition| {
-            let owners = self.row(*partition).iter().take(n);
-            index.is_some_and(|index| owners.map(|owner| usize::from(*owner)).any(|o| o == index))
+            let replicas = self.row(*partition).iter().take(n);
+            index.is_some_and(|index| {
+                replicas.map(|replica| usize::from(*replica)).any(|o| o == index)
+            })
         })
     }
 
@@ -271,11 +279,11 @@ impl Layout {
         version: LayoutVersion,
         partitions: PartitionCount,
         members: Vec<Member>,
-        Lists { cells: lists, course }: Lists,
+        Lists { cells: lists, rebalance }: Lists,
     ) -> Result<Self, LayoutError> {
         let members = sort_and_validate_members(members)?;
         let storage = members.iter().filter(|member| member.capacity.owns()).count();
-        let list_length = match course == Rebalance::default() {
+        let list_length = match rebalance == Rebalance::default() {
             true => storage.min(LIST_LENGTH_MAX),
             false => lists.len() / partitions.get() as usize,
         };
@@ -293,7 +301,7 @@ impl Layout {
             members,
             lists,
             list_length,
-            course,
+            rebalance,
             digest: [0; 16],
         };
         layout.check_rows()?;
@@ -338,8 +346,8 @@ impl Layout {
             }
             *cell = roster.member_index(*cell);
         }
-        let course = Rebalance::default();
-        Self::from_parts(cluster, version, partitions, members, Lists { cells, course })
+        let rebalance = Rebalance::default();
+        Self::from_parts(cluster, version, partitions, members, Lists { cells, rebalance })
     }
 
     /// Translates this layout's lists into the ranks of `roster`. Slots of nodes that are not in
@@ -380,9 +388,9 @@ impl Layout {
             member.tags.iter().for_each(|tag| text(&mut bytes, tag));
         }
         self.lists.iter().for_each(|index| bytes.extend_from_slice(&index.to_le_bytes()));
-        if self.course != Rebalance::default() {
+        if self.rebalance != Rebalance::default() {
             // Encoding cannot fail, because the value contains only numbers, IDs and strings.
-            bytes.extend_from_slice(&encode_message(&self.course).unwrap_or_default());
+            bytes.extend_from_slice(&encode_message(&self.rebalance).unwrap_or_default());
         }
         let sum = ::ring::digest::digest(&::ring::digest::SHA256, &bytes);
         let mut digest = [0; 16];
@@ -407,7 +415,7 @@ impl fmt::Debug for Layout {
 /// The concatenated preference lists of a layout, together with its rebalance state.
 pub(super) struct Lists {
     pub(super) cells: Vec<u16>,
-    pub(super) course: Rebalance,
+    pub(super) rebalance: Rebalance,
 }
 
 /// Returns a preference list without its trailing vacant slots.
@@ -484,8 +492,8 @@ mod tests {
         for n in 1..=3 {
             let owned: Vec<Partition> = layout.owned_by(node, n).collect();
             for partition in layout.partitions().iter() {
-                let owner = layout.preference_list(partition).is_owner(node, n);
-                assert_eq!(owned.contains(&partition), owner);
+                let is_replica = layout.preference_list(partition).is_owner(node, n);
+                assert_eq!(owned.contains(&partition), is_replica);
             }
         }
     }

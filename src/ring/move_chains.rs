@@ -22,10 +22,10 @@ struct Move {
 
 /// The way in which the search reached a node.
 #[derive(Clone, Copy)]
-enum Reached {
-    Not,
-    AsStart,
-    By(Move),
+enum SearchOrigin {
+    Unreached,
+    Start,
+    Move(Move),
 }
 
 /// The maximum number of passes over all nodes. A chain can push an already balanced node out of
@@ -99,10 +99,10 @@ fn find_chain(
     is_target: &dyn Fn(&ReplicaPlacement<'_>, Rank) -> bool,
 ) -> Option<Vec<Move>> {
     let held = slots_by_node(placement);
-    let mut reached = vec![Reached::Not; placement.roster.len()];
+    let mut reached = vec![SearchOrigin::Unreached; placement.roster.len()];
     let mut queue: VecDeque<Rank> = starts.iter().copied().collect();
     for start in starts {
-        reached[usize::from(*start)] = Reached::AsStart;
+        reached[usize::from(*start)] = SearchOrigin::Start;
     }
     let mut unreached: Vec<Rank> =
         placement.roster.ranks().filter(|rank| !starts.contains(rank)).collect();
@@ -116,7 +116,7 @@ fn find_chain(
                 .collect();
             unreached.retain(|rank| !next.contains(rank));
             for to in next {
-                reached[usize::from(to)] = Reached::By(Move { from, to, partition, slot });
+                reached[usize::from(to)] = SearchOrigin::Move(Move { from, to, partition, slot });
                 if is_target(placement, to) {
                     return Some(chain_to(&reached, to));
                 }
@@ -140,10 +140,10 @@ fn slots_by_node(placement: &ReplicaPlacement<'_>) -> Vec<Vec<(u32, usize)>> {
     held
 }
 
-fn chain_to(reached: &[Reached], end: Rank) -> Vec<Move> {
+fn chain_to(reached: &[SearchOrigin], end: Rank) -> Vec<Move> {
     let mut chain = Vec::new();
     let mut at = end;
-    while let Reached::By(step) = reached[usize::from(at)] {
+    while let SearchOrigin::Move(step) = reached[usize::from(at)] {
         chain.push(step);
         at = step.from;
     }

@@ -65,7 +65,7 @@ impl Call {
     }
 
     /// Returns the registry, which stores buckets and credentials.
-    pub(crate) fn directory(&self) -> &Registry {
+    pub(crate) fn registry(&self) -> &Registry {
         self.shared.catalog.directory()
     }
 

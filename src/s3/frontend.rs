@@ -198,7 +198,7 @@ impl S3Frontend {
         let Admitted { operation, call, payload, expectations, form } = admitted;
         // A document stays in memory until the operation has finished.
         let may_be_buffered =
-            operation.content() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
+            operation.body_kind() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
         let length = if may_be_buffered { expectations.length } else { Some(0) };
         let length_max = operation.document_bytes_max();
         let _permit = self.shared.admission.admit_document(&call.caller, length, length_max)?;
@@ -306,8 +306,8 @@ impl S3Frontend {
         let request = Arc::new(request);
         let copy_source = operation.copy_source().map(ToString::to_string);
         // A copy uses memory and time like an upload.
-        let transfers_data = operation.content() == BodyKind::Bytes || copy_source.is_some();
-        let circumstances = RequestAttributes {
+        let transfers_data = operation.body_kind() == BodyKind::Bytes || copy_source.is_some();
+        let attributes = RequestAttributes {
             request: Arc::clone(&request),
             peer,
             now: shared.clock.wall(),
@@ -316,13 +316,14 @@ impl S3Frontend {
             lock: None,
             upload: None,
         };
-        let access = authorize(shared.catalog.directory(), &caller, &operation, circumstances)
+        let access = authorize(shared.catalog.directory(), &caller, &operation, attributes)
             .map_err(|error| {
                 let is_candidate = |name: &str| self.is_candidate_bucket(&request, name, &caller);
                 addressing::explain(error, &request, is_candidate)
             })?;
         operation.reject_unsupported_headers(&request)?;
-        let expectations = BodyExpectations::from_request(&request, &payload, operation.content())?;
+        let expectations =
+            BodyExpectations::from_request(&request, &payload, operation.body_kind())?;
         // Only a PutObject can count as small. A part needs a buffer regardless of its size, and
         // the size of a copy is not known yet.
         let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));

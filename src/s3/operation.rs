@@ -201,10 +201,10 @@ impl Operation {
     pub(crate) fn reject_unsupported_headers(&self, request: &Request) -> Result<(), S3Error> {
         headers::reject_unsupported(request)?;
         encryption::reject_unused_headers(self, request)?;
-        if !self.has_conditions() {
+        if !self.supports_conditions() {
             headers::reject_conditions(request)?;
         }
-        if !self.has_level() && request.headers.contains_key(headers::LEVEL_HEADER) {
+        if !self.uses_level() && request.headers.contains_key(headers::LEVEL_HEADER) {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
@@ -265,7 +265,7 @@ impl Operation {
     }
 
     /// Returns whether the operation supports conditional headers.
-    const fn has_conditions(&self) -> bool {
+    const fn supports_conditions(&self) -> bool {
         matches!(
             self,
             Self::GetObject(_)
@@ -279,9 +279,9 @@ impl Operation {
 
     /// Returns whether the operation reads or writes at a consistency level, or sets the level of a
     /// new bucket.
-    fn has_level(&self) -> bool {
+    fn uses_level(&self) -> bool {
         let is_settings_action = match requirement(self) {
-            Requirement::Permission(action) => action.is_about_settings(),
+            Requirement::Permission(action) => action.is_settings_action(),
             Requirement::PermissionOnKeys(_) | Requirement::Signature => false,
             Requirement::Nothing => true,
         };
@@ -301,7 +301,7 @@ impl Operation {
 
     /// Returns the consistency level at which the request is served, if the operation uses one.
     pub(crate) fn served_level(&self, call: &Call) -> Option<Level> {
-        call.access.level().filter(|_| self.has_level())
+        call.access.level().filter(|_| self.uses_level())
     }
 
     /// Returns the source of a copy operation.
@@ -324,7 +324,7 @@ impl Operation {
     }
 
     /// Returns the kind of body that the operation expects.
-    pub(crate) const fn content(&self) -> BodyKind {
+    pub(crate) const fn body_kind(&self) -> BodyKind {
         match self {
             Self::PutObject(_) | Self::UploadPart(_) => BodyKind::Bytes,
             Self::CompleteMultipartUpload(_) => BodyKind::Completion,

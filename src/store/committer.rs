@@ -107,9 +107,9 @@ impl State {
         self.stopped.clone().map_or(Ok(()), Err)
     }
 
-    /// Returns an error if `seen` is a pending value and a commit has failed since it was read.
-    fn check_dependency(&self, seen: &ObservedRow) -> Result<(), StoreError> {
-        if seen.pending.is_some() && seen.failures != self.failures {
+    /// Returns an error if `observed` is a pending value and a commit has failed since it was read.
+    fn check_dependency(&self, observed: &ObservedRow) -> Result<(), StoreError> {
+        if observed.pending.is_some() && observed.failures != self.failures {
             return Err(self.failure.clone().unwrap_or(StoreError::Stopping));
         }
         Ok(())
@@ -153,7 +153,7 @@ pub(super) struct Committer {
     limits: CommitLimits,
     stripes: Vec<Mutex<()>>,
     state: Mutex<State>,
-    room: Arc<Semaphore>,
+    queue_capacity: Arc<Semaphore>,
     wake: Arc<Notify>,
 }
 
@@ -164,7 +164,7 @@ impl Committer {
             limits,
             stripes: (0..LOCK_STRIPES).map(|_| Mutex::new(())).collect(),
             state: Mutex::new(State::default()),
-            room: Arc::new(Semaphore::new(limits.queue_count_max.max(1))),
+            queue_capacity: Arc::new(Semaphore::new(limits.queue_count_max.max(1))),
             wake: Arc::default(),
         }
     }
@@ -174,8 +174,8 @@ impl Committer {
     }
 
     /// Waits for a permit to queue one more batch.
-    pub(super) async fn room(&self) -> Result<OwnedSemaphorePermit, StoreError> {
-        match Arc::clone(&self.room).acquire_owned().await {
+    pub(super) async fn queue_capacity(&self) -> Result<OwnedSemaphorePermit, StoreError> {
+        match Arc::clone(&self.queue_capacity).acquire_owned().await {
             Ok(permit) => Ok(permit),
             Err(_closed) => Err(self.state.lock().stopped.clone().unwrap_or(StoreError::Stopping)),
         }
@@ -188,7 +188,7 @@ impl Committer {
 
     /// Returns the number of updates that hold a queue permit and are not yet durable.
     pub(super) fn waiting(&self) -> usize {
-        self.limits.queue_count_max.saturating_sub(self.room.available_permits())
+        self.limits.queue_count_max.saturating_sub(self.queue_capacity.available_permits())
     }
 
     /// Returns the number of the last batch that touched `family`, or `None` if that batch is not
@@ -228,23 +228,23 @@ impl Committer {
     /// Returns the pending value of a row if there is one, and otherwise its durable value.
     pub(super) fn newest(&self, family: Family, key: &[u8]) -> Result<ObservedRow, StoreError> {
         match self.pending(family, key)? {
-            seen @ ObservedRow { pending: Some(_), .. } => Ok(seen),
-            seen => Ok(ObservedRow { value: self.meta.get(family, key)?, ..seen }),
+            observed @ ObservedRow { pending: Some(_), .. } => Ok(observed),
+            observed => Ok(ObservedRow { value: self.meta.get(family, key)?, ..observed }),
         }
     }
 
     /// Behaves like [`Committer::newest`], but returns `None` if it would have to read from disk.
-    pub(super) fn newest_in_memory(
+    pub(super) fn newest_cached(
         &self,
         family: Family,
         key: &[u8],
     ) -> Result<Option<ObservedRow>, StoreError> {
-        let seen = self.pending(family, key)?;
-        if seen.pending.is_some() {
-            return Ok(Some(seen));
+        let observed = self.pending(family, key)?;
+        if observed.pending.is_some() {
+            return Ok(Some(observed));
         }
         Ok(match self.meta.get_cached(family, key)? {
-            Cached::Known(value) => Some(ObservedRow { value, ..seen }),
+            Cached::Known(value) => Some(ObservedRow { value, ..observed }),
             Cached::Unknown => None,
         })
     }
@@ -259,23 +259,23 @@ impl Committer {
         Ok(ObservedRow { value, family, pending, failures: state.failures })
     }
 
-    /// Queues a batch that was computed from the value `seen`.
+    /// Queues a batch that was computed from the value `observed`.
     pub(super) fn enqueue(
         &self,
         batch: Batch,
-        seen: Option<&ObservedRow>,
+        observed: Option<&ObservedRow>,
         permit: OwnedSemaphorePermit,
     ) -> Result<CommitWait, StoreError> {
         let (reply, receiver) = oneshot::channel();
         let mut state = self.state.lock();
         state.check_running()?;
-        if let Some(seen) = seen {
-            state.check_dependency(seen)?;
+        if let Some(observed) = observed {
+            state.check_dependency(observed)?;
         }
         state.enqueued += 1;
         let number = state.enqueued;
         state.add_to_overlay(number, &batch);
-        state.touched.extend(seen.map(|seen| (seen.family, number)));
+        state.touched.extend(observed.map(|observed| (observed.family, number)));
         state.queue.push_back(QueuedBatch { number, batch, reply, _permit: permit });
         COMMIT_QUEUE.inc();
         if !std::mem::replace(&mut state.running, true) {
@@ -286,10 +286,10 @@ impl Committer {
 
     /// Returns the commit that a read-only update must wait for, which is the commit of the pending
     /// value that it read.
-    pub(super) fn watch(&self, seen: &ObservedRow) -> Result<CommitWait, StoreError> {
-        let Some(number) = seen.pending else { return Ok(CommitWait::Nothing) };
+    pub(super) fn watch(&self, observed: &ObservedRow) -> Result<CommitWait, StoreError> {
+        let Some(number) = observed.pending else { return Ok(CommitWait::Nothing) };
         let mut state = self.state.lock();
-        state.check_dependency(seen)?;
+        state.check_dependency(observed)?;
         if number <= state.durable {
             return Ok(CommitWait::Nothing);
         }
@@ -354,7 +354,7 @@ impl Committer {
             state.failure = Some(error.clone());
             if !matches!(error, StoreError::Full { .. }) {
                 state.stopped = Some(error.clone());
-                self.room.close();
+                self.queue_capacity.close();
             }
             std::mem::take(&mut state.watchers)
         };
@@ -374,8 +374,8 @@ impl ScanCache for ScanCacheHandle<'_> {
         self.state.lock().scan_cache.find(self.number, first)
     }
 
-    fn leave(&self, first: Bytes, note: ScanSummary) {
-        self.state.lock().scan_cache.leave(self.number, first, note);
+    fn leave(&self, first: Bytes, summary: ScanSummary) {
+        self.state.lock().scan_cache.leave(self.number, first, summary);
     }
 }
 

@@ -145,15 +145,15 @@ impl Rows {
         let committer = &self.inner.committer;
         let mut is_fetched = false;
         let (outcome, wait): (Result<T, E>, CommitWait) = loop {
-            let permit = committer.room().await?;
+            let permit = committer.queue_capacity().await?;
             {
                 let _key = committer.lock_key(&key);
-                let seen = match is_fetched {
+                let observed = match is_fetched {
                     true => Some(committer.newest(family, &key)?),
-                    false => committer.newest_in_memory(family, &key)?,
+                    false => committer.newest_cached(family, &key)?,
                 };
-                if let Some(seen) = seen {
-                    break self.queue(decide(seen.value.as_deref()), &seen, permit)?;
+                if let Some(observed) = observed {
+                    break self.queue(decide(observed.value.as_deref()), &observed, permit)?;
                 }
             }
             // Load the row into the cache without holding the key lock or a queue permit.
@@ -165,20 +165,20 @@ impl Rows {
         Ok(outcome)
     }
 
-    /// Queues the batch that was computed from `seen`, and returns the commit to wait for. The
+    /// Queues the batch that was computed from `observed`, and returns the commit to wait for. The
     /// caller holds the key lock.
     fn queue<T, E>(
         &self,
         decided: Result<RowUpdate<T>, E>,
-        seen: &ObservedRow,
+        observed: &ObservedRow,
         permit: OwnedSemaphorePermit,
     ) -> Result<(Result<T, E>, CommitWait), StoreError> {
         let committer = &self.inner.committer;
         match decided {
             Ok(RowUpdate { batch, outcome }) if !batch.is_empty() => {
-                Ok((Ok(outcome), committer.enqueue(batch, Some(seen), permit)?))
+                Ok((Ok(outcome), committer.enqueue(batch, Some(observed), permit)?))
             }
-            decided => Ok((decided.map(|decided| decided.outcome), committer.watch(seen)?)),
+            decided => Ok((decided.map(|decided| decided.outcome), committer.watch(observed)?)),
         }
     }
 
@@ -204,7 +204,7 @@ impl Rows {
         if batch.is_empty() {
             return Ok(());
         }
-        let permit = self.inner.committer.room().await?;
+        let permit = self.inner.committer.queue_capacity().await?;
         self.inner.committer.enqueue(batch, None, permit)?.done().await
     }
 

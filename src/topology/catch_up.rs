@@ -45,23 +45,23 @@ impl Topology {
     /// Catches up all of this node's assignments in `layout`. Returns whether all of them are
     /// complete.
     async fn catch_up_all(&self, layout: &Arc<Layout>) -> Result<bool, ReplicationError> {
-        let standings = Arc::clone(self.coordinator.replica().standings());
-        if standings.rebuilt.is_under_way() {
-            standings.tenures.note_return(layout.version()).await?;
+        let status = Arc::clone(self.coordinator.replica().standings());
+        if status.rebuilt.is_under_way() {
+            status.tenures.note_return(layout.version()).await?;
         }
         if self.membership.has_arrived_late() {
             // This node joined after the other members raised their fences, so it must raise its
             // own.
-            standings.floors.begin_anew().await?;
+            status.floors.begin_anew().await?;
             self.membership.forget_arrival();
         }
         self.commit_earlier_writes(layout).await?;
         let mut is_done = self.catch_up_as_voter(layout).await?;
         let me = self.me();
-        let shifts = layout.course().shifts.iter();
-        let reassigned = shifts.filter(|(_, shift)| !shift.before.is_empty());
+        let reassignments = layout.course().shifts.iter();
+        let reassigned = reassignments.filter(|(_, reassignment)| !reassignment.before.is_empty());
         let reassigned: Vec<(Partition, Epoch)> =
-            reassigned.map(|(partition, shift)| (*partition, shift.epoch)).collect();
+            reassigned.map(|(partition, reassignment)| (*partition, reassignment.epoch)).collect();
         let replication_factors = self.replication_factors();
         let assigned: Vec<(Partition, Epoch)> = reassigned
             .into_iter()
@@ -85,14 +85,14 @@ impl Topology {
     /// Waits until writes accepted under earlier layouts are committed, so that joining replicas
     /// can fetch them.
     async fn commit_earlier_writes(&self, layout: &Layout) -> Result<(), ReplicationError> {
-        let standings = self.coordinator.replica().standings();
-        if standings.tenures.has_settled(layout.version()) {
+        let status = self.coordinator.replica().standings();
+        if status.tenures.has_settled(layout.version()) {
             return Ok(());
         }
         self.coordinator.replica().rows().barrier().await?;
         // Create the rows for extents that were sealed under the previous assignments.
         self.blobs.registrar().register_pending().await?;
-        standings.tenures.note_settled(layout.version());
+        status.tenures.note_settled(layout.version());
         Ok(())
     }
 
@@ -103,9 +103,9 @@ impl Topology {
         (partition, epoch): (Partition, Epoch),
         replication_factors: &BTreeSet<usize>,
     ) -> Result<bool, ReplicationError> {
-        let standings = Arc::clone(self.coordinator.replica().standings());
-        let tenures = &standings.tenures;
-        let since = tenures.joining(partition);
+        let status = Arc::clone(self.coordinator.replica().standings());
+        let local_assignments = &status.tenures;
+        let since = local_assignments.joining(partition);
         let needs_settling = || {
             replication_factors
                 .iter()
@@ -116,7 +116,7 @@ impl Topology {
             return Ok(true);
         }
         if since.is_some() {
-            standings.floors.forget_purged(partition).await?;
+            status.floors.forget_purged(partition).await?;
         }
         if !self.repair.merge_owners(layout, partition, replication_factors).await? {
             return Ok(false);
@@ -126,7 +126,7 @@ impl Topology {
                 |n| self.were_all_abandoned(layout, &ReplicaAssignments::of(layout, partition, n));
             self.registry.record_lost_partition(layout, partition, is_lost).await?;
             probe::crash_point("previous replicas merged, catch-up not recorded");
-            tenures.note(partition, since).await?;
+            local_assignments.note(partition, since).await?;
             probe::crash_point("catch-up recorded but not reported");
             probe::sometimes("a joining replica caught up");
         }
@@ -141,17 +141,17 @@ impl Topology {
         let is_abandoned = |node| layout.course().lost.contains(&node) && !self.is_up(node);
         assignments.seat(self.me()).is_some()
             && !assignments.before.is_empty()
-            && assignments.before.iter().all(|seat| is_abandoned(seat.node))
+            && assignments.before.iter().all(|assignment| is_abandoned(assignment.node))
     }
 
     /// Catches up this node as a metadata voter if it is joining the voter set. Returns false if
     /// the catch-up is still incomplete.
     async fn catch_up_as_voter(&self, layout: &Layout) -> Result<bool, ReplicationError> {
-        let tenures = &self.coordinator.replica().standings().tenures;
-        let Some(since) = tenures.joining(METADATA_PARTITION) else { return Ok(true) };
+        let local_assignments = &self.coordinator.replica().standings().tenures;
+        let Some(since) = local_assignments.joining(METADATA_PARTITION) else { return Ok(true) };
         let voters = layout.deciders();
         let (assignments, mut merged) = (ReplicaAssignments::of_deciders(&voters), BTreeSet::new());
-        for source in voters.shift.before.iter().map(|tenure| tenure.node) {
+        for source in voters.shift.before.iter().map(|assignment| assignment.node) {
             if source == self.me() || has_merged_enough(&assignments, &merged, None) {
                 continue;
             }
@@ -164,7 +164,7 @@ impl Topology {
         if !has_merged_enough(&assignments, &merged, None) {
             return Ok(false);
         }
-        tenures.note(METADATA_PARTITION, since).await?;
+        local_assignments.note(METADATA_PARTITION, since).await?;
         tracing::info!("this node became a metadata voter");
         Ok(true)
     }

@@ -65,8 +65,8 @@ impl Topology {
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
         let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
-        let (copies, nonce) = (self.replication_factors(), self.layout_nonce());
-        let input = StepInput { told: &reports, copies: &copies, word: nonce };
+        let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
+        let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
         let Some(next) = advance_with_min_length(layout, &input, length_min) else {
             return Ok(false);
         };

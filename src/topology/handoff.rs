@@ -90,10 +90,11 @@ impl Topology {
     /// Returns the partitions that this node has left and whose new replicas have all caught up.
     pub(super) fn partitions_to_hand_off(&self, layout: &Layout) -> Vec<(Partition, Epoch)> {
         let me = self.me();
-        let shifts = layout.course().shifts.iter();
-        let left =
-            shifts.filter(|(_, shift)| shift.leaving.contains(&me) && shift.before.is_empty());
-        left.map(|(partition, shift)| (*partition, shift.epoch)).collect()
+        let reassignments = layout.course().shifts.iter();
+        let left = reassignments.filter(|(_, reassignment)| {
+            reassignment.leaving.contains(&me) && reassignment.before.is_empty()
+        });
+        left.map(|(partition, reassignment)| (*partition, reassignment.epoch)).collect()
     }
 
     async fn hand_off_partition(

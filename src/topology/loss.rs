@@ -92,11 +92,16 @@ impl UnavailableNodes<'_> {
         let replicas: BTreeSet<NodeId> =
             replica_set.owners(scheme.width()).iter().copied().collect();
         let current = scheme.severity(replicas.len(), self.count_among(&replicas));
-        let Some(shift) = layout.shift(partition) else { return current };
+        let Some(reassignment) = layout.shift(partition) else { return current };
         // During a reassignment, former replicas may store rows and bytes that the current replicas
         // have not fetched yet.
-        let former = shift.before.iter().take(scheme.width()).map(|tenure| tenure.node).collect();
-        let holders = replicas.union(&shift.leaving).copied().collect();
+        let former = reassignment
+            .before
+            .iter()
+            .take(scheme.width())
+            .map(|assignment| assignment.node)
+            .collect();
+        let holders = replicas.union(&reassignment.leaving).copied().collect();
         let unfetched = [(BTreeSet::len(&former), former), (replicas.len(), holders)];
         let is_at_risk = unfetched.iter().any(|(count, nodes)| {
             let gone = self.count_among(nodes);
@@ -112,7 +117,9 @@ impl UnavailableNodes<'_> {
             let replica_set = ReplicaSet::of(layout, partition);
             let is_affected =
                 replica_set.owners(scheme.width()).iter().any(|it| self.abandoned.contains(it));
-            if !is_affected && layout.shift(partition).is_none_or(|shift| shift.is_over()) {
+            if !is_affected
+                && layout.shift(partition).is_none_or(|reassignment| reassignment.is_over())
+            {
                 continue;
             }
             if let Some(severity) = self.severity(layout, partition, scheme) {
@@ -141,31 +148,31 @@ impl UnavailableNodes<'_> {
         }
         let message = |(scheme, buckets): (Scheme, Vec<&str>)| {
             let (severity, count) = self.worst(layout, scheme)?;
-            let place = format!("{count} of {} partitions", layout.partitions().get());
-            let loss = describe(scheme, severity, &bucket_list(&buckets), &place);
+            let location = format!("{count} of {} partitions", layout.partitions().get());
+            let loss = describe(scheme, severity, &bucket_list(&buckets), &location);
             Some(format!("abandoning {names} {loss}"))
         };
         by_scheme.into_iter().filter_map(message).collect()
     }
 }
 
-fn describe(scheme: Scheme, severity: Severity, buckets: &str, place: &str) -> String {
+fn describe(scheme: Scheme, severity: Severity, buckets: &str, location: &str) -> String {
     match (scheme, severity) {
         (Scheme::Replicas { n, .. }, Severity::Everything) => format!(
-            "loses every replica of {buckets} (n={n}) in {place}: the objects and values stored there \
+            "loses every replica of {buckets} (n={n}) in {location}: the objects and values stored there \
              would be lost"
         ),
         (Scheme::Replicas { n, level }, Severity::RecentWrites) => format!(
-            "may lose recent writes to {buckets} (n={n}, level {level}) in {place}: no remaining node is \
+            "may lose recent writes to {buckets} (n={n}, level {level}) in {location}: no remaining node is \
              certain to have them"
         ),
         (Scheme::Erasure(code), Severity::Everything) => format!(
-            "leaves fewer than {} fragments of the {code} objects of {buckets} in {place}: those objects \
+            "leaves fewer than {} fragments of the {code} objects of {buckets} in {location}: those objects \
              would be lost",
             code.data()
         ),
         (Scheme::Erasure(code), Severity::RecentWrites) => format!(
-            "may lose recent writes to {buckets} in {place}: {code} objects that lack a fragment would be \
+            "may lose recent writes to {buckets} in {location}: {code} objects that lack a fragment would be \
              unreadable"
         ),
     }
@@ -255,8 +262,9 @@ mod tests {
         let (first, partition) = (layout(4), Partition(0));
         let former = ReplicaSet::of(&first, partition).all()[3];
         let mut next = first.successor();
-        let shift = Reassignment { leaving: BTreeSet::from([former]), ..Reassignment::default() };
-        next.course.shifts.insert(partition, shift);
+        let reassignment =
+            Reassignment { leaving: BTreeSet::from([former]), ..Reassignment::default() };
+        next.course.shifts.insert(partition, reassignment);
         next.course.word = 1;
         let moving = first.succeeded(next).unwrap();
         let abandoned = BTreeSet::from([former]);

@@ -332,27 +332,28 @@ impl Topology {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let gains = members.iter().map(|member| member.after.saturating_sub(member.before));
-        let most = self.estimate_bytes(layout, gains.max().unwrap_or(0) as usize);
+        let largest_gain = self.estimate_bytes(layout, gains.max().unwrap_or(0) as usize);
         PlanReport {
             staged: self.staged(layout),
             members,
             moved: count(movement.moved),
             minimum: count(movement.minimum),
             bytes: self.estimate_bytes(layout, movement.moved),
-            least_seconds: most.map(|bytes| self.blobs.fetcher().min_fetch_time(bytes).as_secs()),
+            least_seconds: largest_gain
+                .map(|bytes| self.blobs.fetcher().min_fetch_time(bytes).as_secs()),
             warnings: self.warnings(layout, plan),
             dangers: self.dangers(layout, plan),
         }
     }
 
-    /// Estimates the size of `copies` partition replicas from the members' reported disk usage.
-    fn estimate_bytes(&self, layout: &Layout, copies: usize) -> Option<ByteCount> {
+    /// Estimates the size of `replica_count` partition replicas from the members' reported disk usage.
+    fn estimate_bytes(&self, layout: &Layout, replica_count: usize) -> Option<ByteCount> {
         let peers = self.membership.gossip().peers();
         let of_members = peers.iter().filter(|peer| layout.member(peer.node).is_some());
         let used = of_members.map(|peer| peer.facts.get("used")?.parse::<u64>().ok());
         let used: u64 = used.sum::<Option<u64>>()?;
         let all: usize = layout.report().nodes.iter().map(|node| node.partitions).sum();
-        let part = u128::from(used) * copies as u128 / (all.max(1) as u128);
+        let part = u128::from(used) * replica_count as u128 / (all.max(1) as u128);
         Some(ByteCount(u64::try_from(part).unwrap_or(u64::MAX)))
     }
 

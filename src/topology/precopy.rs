@@ -108,7 +108,7 @@ impl Topology {
         &'a self,
         layout: &'a Layout,
     ) -> impl Iterator<Item = (Partition, Option<NodeId>)> + 'a {
-        let (me, copies) = (self.me(), self.replication_factors());
+        let (me, replication_factors) = (self.me(), self.replication_factors());
         let target = layout.course().goal.as_deref();
         target
             .into_iter()
@@ -120,18 +120,19 @@ impl Topology {
                 // Rows whose replicas were all abandoned have no source.
                 let lost = &layout.course().lost;
                 let is_available = |node: &&NodeId| !lost.contains(node) || self.is_up(**node);
-                let left =
+                let available =
                     |n: &usize| current.owners(*n).iter().filter(is_available).copied().collect();
-                let mut left = copies.iter().filter(gains).map(left).peekable();
-                left.peek()?;
-                let Some(mut sources) = left.find(|sources: &Vec<NodeId>| !sources.is_empty())
+                let mut available =
+                    replication_factors.iter().filter(gains).map(available).peekable();
+                available.peek()?;
+                let Some(mut sources) = available.find(|sources: &Vec<NodeId>| !sources.is_empty())
                 else {
                     return Some((partition, None));
                 };
                 sources.retain(|node| self.is_up(*node));
                 // Vary the source by partition to spread the load over the replicas.
-                let place = partition.as_u32() as usize % sources.len().max(1);
-                Some((partition, Some(*sources.get(place)?)))
+                let index = partition.as_u32() as usize % sources.len().max(1);
+                Some((partition, Some(*sources.get(index)?)))
             })
     }
 
@@ -147,8 +148,8 @@ impl Topology {
         if self.blobs.fetcher().has_untried_fetches(partition).await? {
             return waiting_for_bytes();
         }
-        let standings = Arc::clone(self.coordinator.replica().standings());
-        standings.floors.forget_purged(partition).await?;
+        let status = Arc::clone(self.coordinator.replica().standings());
+        status.floors.forget_purged(partition).await?;
         let Some(exchange) = self.repair.meet(partition, from).await? else {
             return Ok(PrecopyResult::Incomplete("some rows could not be copied yet".to_owned()));
         };

@@ -107,7 +107,7 @@ impl Topology {
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;
         let record = LayoutRow::new(next.version(), encoded);
         let (first, known) = (LayoutVersion(1), layout.version());
-        let make = move |current: Option<&LayoutRow>, _: &Bytes| {
+        let update = move |current: Option<&LayoutRow>, _: &Bytes| {
             let current_version = current.map_or(LayoutVersion(0), LayoutRow::number);
             match current_version.max(first) == known {
                 true => Ok(NewRow { record: record.clone(), inline: Bytes::new() }),
@@ -115,7 +115,7 @@ impl Topology {
             }
         };
         let row = row();
-        match self.coordinator.change_row(self.layout_row_change(&row), make).await? {
+        match self.coordinator.change_row(self.layout_row_change(&row), update).await? {
             ChangeOutcome::Written { .. } => {
                 probe::crash_point("layout decided but not distributed");
                 self.membership.follow(Arc::clone(&next)).await?;

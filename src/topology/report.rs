@@ -203,7 +203,7 @@ impl Topology {
         self.coordinator.peers().name_of(node)
     }
 
-    pub(super) fn own_transfer(
+    pub(super) fn local_transfer(
         &self,
         layout: &Layout,
         state: &RebalanceState,
@@ -211,15 +211,16 @@ impl Topology {
     ) -> TransferProgress {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let me = self.me();
-        let tenures = &self.coordinator.replica().standings().tenures;
+        let assignments = &self.coordinator.replica().standings().tenures;
         let is_replica = |partition| {
             let replica_set = ReplicaSet::of(layout, partition);
             replication_factors.iter().any(|n| replica_set.is_owner(me, *n))
         };
-        let shifts = layout.course().shifts.keys();
-        let joining =
-            shifts.filter(|it| is_replica(**it) && tenures.joining(**it).is_some()).count();
-        let to_hand_on =
+        let reassignments = layout.course().shifts.keys();
+        let joining = reassignments
+            .filter(|it| is_replica(**it) && assignments.joining(**it).is_some())
+            .count();
+        let to_hand_off =
             self.partitions_to_hand_off(layout).into_iter().filter(|(partition, epoch)| {
                 !state.handoffs.get(partition).is_some_and(|cleared| cleared.is_done(*epoch))
             });
@@ -229,12 +230,12 @@ impl Topology {
             to_copy: count(self.partitions_to_precopy(layout).count()),
             copied: count(state.precopied.len()),
             joining: count(joining),
-            to_hand_on: count(to_hand_on.count()),
+            to_hand_on: count(to_hand_off.count()),
             extents_missing: fetches.missing,
             bytes_fetched: fetches.bytes,
             is_paused: self.repair.progress().paused,
             waits: waits
-                .map(|(partition, what)| format!("partition {partition}: {what}"))
+                .map(|(partition, reason)| format!("partition {partition}: {reason}"))
                 .collect(),
             reencoding: self.own_reencoding(layout),
             safe_to_power_off: layout.member(me).is_none(),
@@ -247,9 +248,9 @@ impl Topology {
         match change {
             MemberChange::Remove(node) => format!("remove {}", self.name(*node)),
             MemberChange::Put(member) => {
-                let what = if layout.member(member.node).is_some() { "set" } else { "add" };
+                let verb = if layout.member(member.node).is_some() { "set" } else { "add" };
                 let capacity = ByteCount(u64::from(member.capacity.0) << 30);
-                format!("{what} {} (zone {}, {capacity})", self.name(member.node), member.zone)
+                format!("{verb} {} (zone {}, {capacity})", self.name(member.node), member.zone)
             }
         }
     }
@@ -263,7 +264,7 @@ impl Topology {
             let replicas =
                 |layout| ReplicaSet::of(layout, *partition).owners(max_replication_factor).to_vec();
             replicas(layout) != replicas(target)
-                || layout.shift(*partition).is_some_and(|shift| !shift.is_over())
+                || layout.shift(*partition).is_some_and(|reassignment| !reassignment.is_over())
         };
         layout.partitions().iter().filter(is_unfinished).collect()
     }
@@ -280,8 +281,9 @@ impl Topology {
         let rebalance = layout.course();
         let commit = rebalance.history.last().filter(|_| is_rebalancing(layout))?;
         let remaining = self.unfinished_partitions(layout);
-        let is_of_plan = |shift: &Reassignment| shift.epoch.version() >= commit.version;
-        let changed = rebalance.shifts.iter().filter(|(_, shift)| is_of_plan(shift));
+        let is_of_plan =
+            |reassignment: &Reassignment| reassignment.epoch.version() >= commit.version;
+        let changed = rebalance.shifts.iter().filter(|(_, reassignment)| is_of_plan(reassignment));
         let done = changed.filter(|(partition, _)| !remaining.contains(partition)).count() as u64;
         let now = self.coordinator.site().clock.wall().0;
         let (elapsed, remaining) = (now.saturating_sub(commit.at) / 1_000, remaining.len() as u64);

@@ -39,7 +39,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Serialize, Deserialize)]
 enum TopologyRequest {
     /// Requests the node's progress as of this layout version.
-    Tell { version: LayoutVersion },
+    #[serde(rename = "Tell")]
+    GetProgress { version: LayoutVersion },
     /// Requests the partitions in which the node's replica does not count toward quorums. Earlier
     /// releases reject this request.
     Uncounted,
@@ -47,13 +48,15 @@ enum TopologyRequest {
 
 #[derive(Debug, Serialize, Deserialize)]
 enum TopologyResponse {
-    Told {
+    #[serde(rename = "Told")]
+    Progress {
         #[serde(rename = "told")]
         progress: MoveProgress,
         transfer: TransferProgress,
     },
     /// The node has a different active layout version. Its progress is only for display.
-    Elsewhere {
+    #[serde(rename = "Elsewhere")]
+    OtherLayout {
         version: LayoutVersion,
         transfer: TransferProgress,
     },
@@ -167,10 +170,8 @@ impl Topology {
     /// Returns the replication factors in use. Deleted buckets are included, because their
     /// tombstones remain.
     pub(super) fn replication_factors(&self) -> BTreeSet<usize> {
-        let ever = self.registry.copies_ever().into_iter().map(usize::from);
-        ever.chain([DEFAULT_REPLICATION_FACTOR])
-            .filter(|replication_factors| *replication_factors > 0)
-            .collect()
+        let used = self.registry.copies_ever().into_iter().map(usize::from);
+        used.chain([DEFAULT_REPLICATION_FACTOR]).filter(|factor| *factor > 0).collect()
     }
 
     /// Collects the progress of all live members as of `layout`.
@@ -195,11 +196,11 @@ impl Topology {
             let (progress, transfer) = self.local_progress(layout);
             return Some(MemberProgress { progress: Some(progress), transfer });
         }
-        match self.call(node, &TopologyRequest::Tell { version: layout.version() }).await? {
-            TopologyResponse::Told { progress, transfer } => {
+        match self.call(node, &TopologyRequest::GetProgress { version: layout.version() }).await? {
+            TopologyResponse::Progress { progress, transfer } => {
                 Some(MemberProgress { progress: Some(progress), transfer })
             }
-            TopologyResponse::Elsewhere { version, transfer } => {
+            TopologyResponse::OtherLayout { version, transfer } => {
                 tracing::debug!(%node, %version, "a member reported a different layout version");
                 Some(MemberProgress { progress: None, transfer })
             }
@@ -219,7 +220,7 @@ impl Topology {
         }
         match self.call(node, &TopologyRequest::Uncounted).await? {
             TopologyResponse::Uncounted { partitions } => Some(partitions),
-            TopologyResponse::Told { .. } | TopologyResponse::Elsewhere { .. } => None,
+            TopologyResponse::Progress { .. } | TopologyResponse::OtherLayout { .. } => None,
         }
     }
 
@@ -245,7 +246,7 @@ impl Topology {
         let reply = match topology_request
             .map_err(|error| HandlerError::Refused(error.to_string()))?
         {
-            TopologyRequest::Tell { version } => self.progress_reply(version),
+            TopologyRequest::GetProgress { version } => self.progress_reply(version),
             TopologyRequest::Uncounted => {
                 let layout = self.coordinator.layout();
                 let layout = layout.map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -262,10 +263,10 @@ impl Topology {
         let (progress, transfer) =
             own.as_ref().map(|own| self.local_progress(own)).unwrap_or_default();
         match own.map_or(LayoutVersion(0), |own| own.version()) {
-            own if own == version => TopologyResponse::Told { progress, transfer },
+            own if own == version => TopologyResponse::Progress { progress, transfer },
             own => {
                 self.membership.holder().hear(version);
-                TopologyResponse::Elsewhere { version: own, transfer }
+                TopologyResponse::OtherLayout { version: own, transfer }
             }
         }
     }
@@ -273,33 +274,38 @@ impl Topology {
     /// Returns this node's progress, for the rebalance driver and for operators.
     pub(super) fn local_progress(&self, layout: &Layout) -> (MoveProgress, TransferProgress) {
         let (me, replication_factors) = (self.me(), self.replication_factors());
-        let tenures = &self.coordinator.replica().standings().tenures;
+        let assignments = &self.coordinator.replica().standings().tenures;
         let state = self.state.lock();
         let mut progress = MoveProgress {
             learned: state.precopied.keys().copied().collect(),
             decides: layout.deciders().nodes.contains(&me)
-                && tenures.joining(METADATA_PARTITION).is_none(),
-            is_idle: self.hints.figures().values().all(|figures| figures.rows == 0)
+                && assignments.joining(METADATA_PARTITION).is_none(),
+            is_idle: self.hints.figures().values().all(|stats| stats.rows == 0)
                 && self.is_swept(layout, state.swept),
             ..MoveProgress::default()
         };
-        let shifts = layout.course().shifts.iter();
-        for (&partition, shift) in shifts.filter(|(_, shift)| !Reassignment::is_over(shift)) {
-            if tenures.joining(partition).is_none() {
+        let reassignments = layout.course().shifts.iter();
+        for (&partition, reassignment) in
+            reassignments.filter(|(_, reassignment)| !Reassignment::is_over(reassignment))
+        {
+            if assignments.joining(partition).is_none() {
                 progress.counting.insert(partition);
             }
             let needs_settling = replication_factors
                 .iter()
                 .any(|n| ReplicaAssignments::of(layout, partition, *n).needs_settling());
-            if !needs_settling || state.settled.get(&partition) == Some(&shift.epoch) {
+            if !needs_settling || state.settled.get(&partition) == Some(&reassignment.epoch) {
                 progress.settled.insert(partition);
             }
-            if state.handoffs.get(&partition).is_some_and(|handoffs| handoffs.is_done(shift.epoch))
+            if state
+                .handoffs
+                .get(&partition)
+                .is_some_and(|handoff| handoff.is_done(reassignment.epoch))
             {
                 progress.emptied.insert(partition);
             }
         }
-        let transfer = self.own_transfer(layout, &state, &replication_factors);
+        let transfer = self.local_transfer(layout, &state, &replication_factors);
         (progress, transfer)
     }
 }

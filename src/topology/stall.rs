@@ -76,13 +76,13 @@ impl Topology {
     /// buckets have different replication factors, removing that node would change two replicas in
     /// one step, which is not allowed.
     fn abandoned_joiner(&self, layout: &Layout) -> Option<NodeId> {
-        let goal = layout.course().goal.as_deref()?;
+        let target_layout = layout.course().goal.as_deref()?;
         let widest =
             self.replication_factors().last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
         let mut abandoned = joins(layout).filter(|(.., node)| layout.course().lost.contains(node));
         abandoned.find_map(|(partition, _, node)| {
             let (current, target) =
-                (ReplicaSet::of(layout, partition), ReplicaSet::of(goal, partition));
+                (ReplicaSet::of(layout, partition), ReplicaSet::of(target_layout, partition));
             target.owners(widest).iter().all(|it| current.is_owner(*it, widest)).then_some(node)
         })
     }

@@ -42,13 +42,13 @@ impl Topology {
     /// about to finish.
     pub(super) fn own_uncounted(&self, layout: &Layout) -> BTreeSet<Partition> {
         let (me, now) = (self.me(), self.coordinator.site().clock.monotonic());
-        let standings = self.coordinator.replica().standings();
+        let status = self.coordinator.replica().standings();
         let mut uncounted: BTreeSet<Partition> =
-            layout.partitions().iter().filter(|it| !standings.rebuilt.has(*it)).collect();
+            layout.partitions().iter().filter(|it| !status.rebuilt.has(*it)).collect();
         let mut state = self.state.lock();
         let known = std::mem::take(&mut state.joining_since);
         for (partition, reassignment, node) in joins(layout) {
-            if node != me || standings.tenures.joining(partition).is_none() {
+            if node != me || status.tenures.joining(partition).is_none() {
                 continue;
             }
             let since = known.get(&(partition, reassignment.epoch)).copied().unwrap_or(now);

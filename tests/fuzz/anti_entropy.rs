@@ -59,7 +59,7 @@ fn requests() {
         layout: 1,
         partition: Partition(3),
         watermark: TIME,
-        standing: QuorumStatus::Rebuilding,
+        quorum_status: QuorumStatus::Rebuilding,
         operation: ask,
     });
     messages("repair requests", &requests);
@@ -76,7 +76,7 @@ fn responses() {
                 watermark: TIME,
                 missing: 1,
                 differing: vec![TREE],
-                standing: state,
+                quorum_status: state,
             },
             RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
             RepairReply::Records { rows: Vec::new(), examined: 3, corrupt: 1 },

@@ -44,7 +44,7 @@ fn object_records() {
     ];
     let key = Key::new("key").unwrap();
     rows::<ObjectRow>("object records", fixtures(&names), |row| {
-        let _seen = (row.head(&key), extents_of_object(row));
+        let _seen = (row.to_record(&key), extents_of_object(row));
     });
     Target::binary("object records in listings", fixtures(&names)).run(|stored| {
         let listed = ObjectRow::decode_listing_entry(stored, key.clone());
@@ -55,7 +55,10 @@ fn object_records() {
         );
         // Compare the two decoders only on canonical encodings, because serde accepts more inputs.
         if let Some(row) = decoded.filter(|row| encode_format(row).unwrap() == stored) {
-            assert_eq!(format!("{:?}", listed.as_ref().unwrap()), format!("{:?}", row.head(&key)));
+            assert_eq!(
+                format!("{:?}", listed.as_ref().unwrap()),
+                format!("{:?}", row.to_record(&key))
+            );
         }
         outcome_of(listed)
     });

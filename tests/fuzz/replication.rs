@@ -87,7 +87,7 @@ fn replica_responses() {
     messages(
         "replica responses",
         &[
-            ReplicaReply::Written { newer, standing: state },
+            ReplicaReply::Written { newer, quorum_status: state },
             ReplicaReply::Taken { durable: vec![true, false], pause_millis: 10 },
             ReplicaReply::Row { record: Some(bytes("record")) },
             ReplicaReply::Digest { digest: Some(ByteArray::new([7; 16])) },

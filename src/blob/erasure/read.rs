@@ -161,12 +161,12 @@ impl ErasureReader {
         self: &Arc<Self>,
         chunks: Range<u32>,
     ) -> (oneshot::Receiver<Result<Vec<VerifiedChunk>, BlobError>>, TaskHandle) {
-        let (sender, responded) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let reader = Arc::clone(self);
         // The send fails only if the read was cancelled.
         let work = async move { drop(sender.send(reader.read_data_chunks(chunks).await)) };
         (
-            responded,
+            receiver,
             self.fragments.context.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()),
         )
     }
@@ -331,15 +331,15 @@ impl ErasureReader {
         let requests = nodes.into_iter().map(|node| async move {
             (node, query_fragment(&self.fragments.context, node, self.extent.id, None).await)
         });
-        let responded: BTreeMap<NodeId, _> = join_all(requests).await.into_iter().collect();
+        let responses: BTreeMap<NodeId, _> = join_all(requests).await.into_iter().collect();
         for source in self.sources.lock().iter_mut() {
-            match responded.get(&source.node) {
+            match responses.get(&source.node) {
                 Some(Ok(Some(fragment))) => source.fragment = Some(*fragment),
                 Some(Ok(None)) => (source.fragment, source.is_deprioritized) = (None, true),
                 Some(Err(_)) | None => source.is_deprioritized = true,
             }
         }
-        responded
+        responses
     }
 
     /// Builds the error for a failed read. It is `Nowhere` if every candidate node gave a definite

@@ -194,7 +194,7 @@ impl FragmentRebuilder {
         fragment: u8,
     ) -> bool {
         let claim = Some(FragmentClaim { node: self.context.local_node(), fragment });
-        let (mut is_held, mut all_responded) = (false, true);
+        let (mut has_duplicate, mut all_responded) = (false, true);
         let mut is_before = true;
         for replica in replicas {
             if *replica == self.context.local_node() {
@@ -207,14 +207,14 @@ impl FragmentRebuilder {
                 false => None,
             };
             all_responded &= reported.is_some();
-            is_held |= is_before && reported == Some(Some(fragment));
+            has_duplicate |= is_before && reported == Some(Some(fragment));
         }
         let mut unconfirmed = self.unconfirmed.lock();
         match all_responded || unconfirmed.len() >= UNCONFIRMED_MAX {
             true => unconfirmed.remove(&extent),
             false => unconfirmed.insert(extent),
         };
-        is_held
+        has_duplicate
     }
 
     /// Returns whether `node` precedes this node in the extent's replica set.

@@ -27,12 +27,12 @@ pub(crate) fn fragment_write_quorum(code: Code, level: Level) -> usize {
 /// same guarantee.
 pub(in crate::blob) fn zone_safe_fragment_count(
     code: Code,
-    bytes: &BlobWriteParams,
+    params: &BlobWriteParams,
     zone_load: usize,
 ) -> usize {
-    match zone_load == code.parity() && bytes.level.writes(bytes.n) > 1 {
+    match zone_load == code.parity() && params.level.writes(params.n) > 1 {
         true => code.fragments(),
-        false => fragment_write_quorum(code, bytes.level),
+        false => fragment_write_quorum(code, params.level),
     }
 }
 
@@ -58,8 +58,8 @@ impl StripeEncoder {
 
     /// Returns whether `chunks` is enough to start the extent. With an erasure code, that requires
     /// a full stripe, and smaller data is replicated.
-    pub(in crate::blob) fn has_enough_chunks(bytes: &BlobWriteParams, chunks: usize) -> bool {
-        bytes.code.is_none_or(|code| chunks >= code.data())
+    pub(in crate::blob) fn has_enough_chunks(params: &BlobWriteParams, chunks: usize) -> bool {
+        params.code.is_none_or(|code| chunks >= code.data())
     }
 
     /// Adds the next data chunk, and returns it with its fragment number.

@@ -43,7 +43,7 @@ impl GarbageCollector {
     ) -> Result<(), CatalogError> {
         let (_, stored) = self.read_upload_row(object, n, upload).await?;
         let bucket =
-            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
+            bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
         let key = Key::new(object.sort.clone()).ok();
         let state = stored.map(|row| row.kind);
         let (
@@ -125,36 +125,39 @@ impl GarbageCollector {
         name: VersionName,
     ) -> Result<(), CatalogError> {
         let bucket =
-            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
+            bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
         let Some(bucket) = bucket.filter(|bucket| bucket.level == Level::Strong) else {
             return Ok(());
         };
-        let copies = ReplicationParams::of(&bucket);
-        let head = self
+        let replication = ReplicationParams::of(&bucket);
+        let object_row = self
             .catalog
-            .read::<ObjectRow>(&object_row_of(object), copies, ReadDetail::Record)
+            .read::<ObjectRow>(&object_row_of(object), replication, ReadDetail::Record)
             .await?
             .row;
-        let lineup = head.as_ref().and_then(VersionState::of);
-        if lineup.is_some_and(|lineup| lineup.null() == Some(name) || lineup.name == name) {
+        let version_state = object_row.as_ref().and_then(VersionState::of);
+        if version_state.is_some_and(|version_state| {
+            version_state.null() == Some(name) || version_state.name == name
+        }) {
             return Ok(());
         }
         // A write that lost a race as a `null` version may have been retried with a version ID.
         let is_null_version =
-            |row: &VersionRow| row.stored.as_ref().is_some_and(|kept| kept.is_null);
-        let place = version_row_of(object, name);
-        let row = self.catalog.read::<VersionRow>(&place, copies, ReadDetail::Record).await?.row;
+            |row: &VersionRow| row.stored.as_ref().is_some_and(|version| version.is_null);
+        let row_key = version_row_of(object, name);
+        let row =
+            self.catalog.read::<VersionRow>(&row_key, replication, ReadDetail::Record).await?.row;
         if !row.as_ref().is_some_and(is_null_version) {
             return Ok(());
         }
-        let make = move |row: Option<&VersionRow>| {
+        let update = move |row: Option<&VersionRow>| {
             let row = row.filter(|row| is_null_version(row)).ok_or(CatalogError::Superseded)?;
             Ok(VersionUpdate { source: row.source, stored: None })
         };
-        let begun = self.catalog.coordinator.site().now();
-        match self.catalog.update_version_row(&bucket, &place, begun, make).await {
+        let started_at = self.catalog.coordinator.site().now();
+        match self.catalog.update_version_row(&bucket, &row_key, started_at, update).await {
             Err(CatalogError::Superseded) => Ok(()),
-            decided => decided,
+            result => result,
         }
     }
 
@@ -170,8 +173,8 @@ impl GarbageCollector {
             routing: object.routing.clone(),
             sort: [&uploads[..], upload.as_bytes()].concat().into(),
         };
-        let copies = ReplicationParams { n, level: Level::Strict };
-        let stored = self.catalog.read(&row, copies, ReadDetail::Record).await?.row;
+        let replication = ReplicationParams { n, level: Level::Strict };
+        let stored = self.catalog.read(&row, replication, ReadDetail::Record).await?.row;
         Ok((row, stored))
     }
 
@@ -181,16 +184,16 @@ impl GarbageCollector {
         n: usize,
         row: UploadRow,
     ) -> Result<(), CatalogError> {
-        let bucket = self.catalog.directory.bucket_by_id(row.bucket);
+        let bucket = self.catalog.registry.bucket_by_id(row.bucket);
         let tombstone = UploadRow {
             version: Version::unminted(),
             bucket_epoch: bucket.map_or(row.bucket_epoch, |bucket| bucket.epoch),
             kind: UploadKind::Tombstone,
             ..row
         };
-        let begun = self.catalog.coordinator.site().now();
+        let started_at = self.catalog.coordinator.site().now();
         let (record, inline) = (encode_format(&tombstone)?.into(), Bytes::new());
-        let write = NewWrite { record, inline, n, level: Level::Strict, begun };
+        let write = NewWrite { record, inline, n, level: Level::Strict, begun: started_at };
         self.catalog.coordinator.write(key, write).await?;
         Ok(())
     }

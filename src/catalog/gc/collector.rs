@@ -327,7 +327,7 @@ impl GarbageCollector {
             let n = usize::from(row.n).max(1);
             let partition = layout.partition_of(&name.object.routing);
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
-            let (place, mut is_replica_down) = self.rank_among_replicas(&plan);
+            let (rank, mut is_replica_down) = self.rank_among_replicas(&plan);
             // A joining replica, or a former replica that has not finished its handoff, may hold an
             // object record that the current replicas lack.
             is_replica_down |= !layout.shift(partition).is_none_or(Reassignment::is_over);
@@ -336,7 +336,7 @@ impl GarbageCollector {
             // for the full grace period.
             let is_replica = plan.is_owner(self.catalog.coordinator.site().node);
             let wait = if is_replica { wait } else { wait.max(full_grace) };
-            let wait = wait + grace / STEPS_PER_GRACE * place;
+            let wait = wait + grace / STEPS_PER_GRACE * rank;
             let needs_all_replicas = age < grace * REPLICA_DOWN_GRACE_PERIODS;
             if age < wait || (is_replica_down && needs_all_replicas) {
                 continue;
@@ -351,7 +351,7 @@ impl GarbageCollector {
                     object: name.object,
                     n,
                     level,
-                    is_late: place > 0,
+                    is_late: rank > 0,
                     rows: vec![entry],
                 }),
             }
@@ -365,9 +365,9 @@ impl GarbageCollector {
         let peers = self.catalog.coordinator.peers();
         let up = |node: &&_| **node == me || peers.liveness(**node) == Liveness::Up;
         let live_replicas: Vec<_> = plan.owners.iter().filter(up).collect();
-        let place =
+        let rank =
             live_replicas.iter().position(|node| **node == me).unwrap_or(live_replicas.len());
-        (u32::try_from(place).unwrap_or(u32::MAX), live_replicas.len() < plan.owners.len())
+        (u32::try_from(rank).unwrap_or(u32::MAX), live_replicas.len() < plan.owners.len())
     }
 
     async fn process_key(&self, due: &DueEntries) -> Result<(), CatalogError> {
@@ -406,8 +406,8 @@ impl GarbageCollector {
         }
         let any_version = Referrers::Since(HybridTime::default());
         let referrers = candidates.iter().map(|(_, row, _)| row.referrers.unwrap_or(any_version));
-        let copies = ReplicationParams { n: due.n, level: due.level };
-        let Some(references) = self.references_of_key(&due.object, copies, referrers).await? else {
+        let params = ReplicationParams { n: due.n, level: due.level };
+        let Some(references) = self.references_of_key(&due.object, params, referrers).await? else {
             return Ok(());
         };
         let mut referenced = references.direct;
@@ -505,32 +505,33 @@ impl GarbageCollector {
         Ok(())
     }
 
-    async fn remove_entry(&self, key: &Bytes, seen: &GcEntry) -> Result<(), CatalogError> {
-        self.update_entry(key, seen, None).await
+    async fn remove_entry(&self, key: &Bytes, expected: &GcEntry) -> Result<(), CatalogError> {
+        self.update_entry(key, expected, None).await
     }
 
     async fn replace_entry(
         &self,
         key: &Bytes,
-        seen: &GcEntry,
+        expected: &GcEntry,
         kind: GcEntryKind,
     ) -> Result<(), CatalogError> {
-        self.update_entry(key, seen, Some(GcEntry { kind, ..*seen })).await
+        self.update_entry(key, expected, Some(GcEntry { kind, ..*expected })).await
     }
 
     /// Replaces or removes a queue entry, unless the entry has changed since it was read.
     async fn update_entry(
         &self,
         key: &Bytes,
-        seen: &GcEntry,
+        expected: &GcEntry,
         next: Option<GcEntry>,
     ) -> Result<(), CatalogError> {
         let next = next.map(|row| encode_format(&row)).transpose()?;
         let rows = self.catalog.coordinator.replica().rows();
         let changed = rows.update(Family::Unrefs, key.clone(), |value| {
             let mut batch = Batch::new();
-            let same = value
-                .is_some_and(|value| decode_format::<GcEntry>(value).is_ok_and(|row| row == *seen));
+            let same = value.is_some_and(|value| {
+                decode_format::<GcEntry>(value).is_ok_and(|row| row == *expected)
+            });
             match next {
                 Some(next) if same => batch.put(Family::Unrefs, key.clone(), next),
                 None if same => batch.delete(Family::Unrefs, key.clone()),

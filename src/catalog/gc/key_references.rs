@@ -39,17 +39,17 @@ pub(super) struct KeyReferences {
 
 impl KeyReferences {
     /// Adds the extents that a body references.
-    pub(super) fn add(&mut self, place: &BodyLocation) {
-        self.direct.extend(extents_of_body(place).keys());
-        if let BodyLocation::Manifest(list) = place {
+    pub(super) fn add(&mut self, body: &BodyLocation) {
+        self.direct.extend(extents_of_body(body).keys());
+        if let BodyLocation::Manifest(list) = body {
             self.manifests.push(list.clone());
         }
     }
 
-    /// Calls [`KeyReferences::add`] if `place` is `Some`.
-    pub(super) fn add_optional(&mut self, place: Option<&BodyLocation>) {
-        if let Some(place) = place {
-            self.add(place);
+    /// Calls [`KeyReferences::add`] if `body` is `Some`.
+    pub(super) fn add_optional(&mut self, body: Option<&BodyLocation>) {
+        if let Some(body) = body {
+            self.add(body);
         }
     }
 }
@@ -63,7 +63,7 @@ impl GarbageCollector {
     pub(super) async fn references_of_key(
         &self,
         object: &ObjectName,
-        copies: ReplicationParams,
+        replication: ReplicationParams,
         referrers: impl Iterator<Item = Referrers> + Send,
     ) -> Result<Option<KeyReferences>, CatalogError> {
         let mut references = KeyReferences::default();
@@ -74,24 +74,24 @@ impl GarbageCollector {
         // to the object record and never back, so an extent found in neither place was unreferenced
         // at some instant.
         for prefix in uploads_of_key(&object.sort) {
-            self.scan_uploads(object, copies.n, prefix, &mut |_, row| {
+            self.scan_uploads(object, replication.n, prefix, &mut |_, row| {
                 references.add_optional(body_of_upload_row(&row));
             })
             .await?;
         }
         let read = self
             .catalog
-            .read::<ObjectRow>(&object_row_of(object), copies, ReadDetail::Record)
+            .read::<ObjectRow>(&object_row_of(object), replication, ReadDetail::Record)
             .await?;
         if read.held_by != HeldBy::Quorum {
             return Ok(None);
         }
-        let Some(head) = read.row else { return Ok(Some(references)) };
-        references.add_optional(head.object.as_ref().map(|live| &live.body));
+        let Some(object_row) = read.row else { return Ok(Some(references)) };
+        references.add_optional(object_row.object.as_ref().map(|live| &live.body));
         // Read the versions after the object record, because a version moves from the object record
         // to its own row and never back.
-        let is_certain = head.version_state.is_none()
-            || self.add_version_references(&mut references, object, copies, referrers).await?;
+        let is_certain = object_row.version_state.is_none()
+            || self.add_version_references(&mut references, object, replication, referrers).await?;
         Ok(is_certain.then_some(references))
     }
 
@@ -101,7 +101,7 @@ impl GarbageCollector {
         &self,
         references: &mut KeyReferences,
         object: &ObjectName,
-        copies: ReplicationParams,
+        replication: ReplicationParams,
         referrers: impl Iterator<Item = Referrers> + Send,
     ) -> Result<bool, CatalogError> {
         let mut since: Option<HybridTime> = None;
@@ -113,7 +113,7 @@ impl GarbageCollector {
             }
         }
         if let Some(since) = since {
-            let strong = ReplicationParams { level: Level::Strong, ..copies };
+            let strong = ReplicationParams { level: Level::Strong, ..replication };
             let mut rows = VersionCursor::of_key(object, strong);
             while let Some((name, row)) =
                 rows.next_of(&self.catalog.coordinator, &object.sort).await?
@@ -131,7 +131,8 @@ impl GarbageCollector {
         single.dedup();
         for name in single {
             let row = version_row_of(object, name);
-            let read = self.catalog.read::<VersionRow>(&row, copies, ReadDetail::Record).await?;
+            let read =
+                self.catalog.read::<VersionRow>(&row, replication, ReadDetail::Record).await?;
             if read.held_by != HeldBy::Quorum {
                 return Ok(false);
             }
@@ -177,7 +178,7 @@ impl GarbageCollector {
     /// Returns whether the object's bucket was deleted. Such a bucket accepts no writes, and its
     /// rows do not count as references.
     pub(super) fn is_in_deleted_bucket(&self, object: &ObjectName) -> bool {
-        bucket_of(&object.routing).is_some_and(|bucket| self.catalog.directory.is_deleted(bucket))
+        bucket_of(&object.routing).is_some_and(|bucket| self.catalog.registry.is_deleted(bucket))
     }
 }
 

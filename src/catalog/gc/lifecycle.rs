@@ -111,10 +111,12 @@ impl VersionRanker {
 }
 
 /// Returns the properties of a version that lifecycle rules evaluate.
-pub(super) fn aging((version, rank): &(ListedVersion, VersionPosition)) -> LifecycleSubject<'_> {
-    let head = &version.head;
-    let object = (!version.is_marker).then_some((head.size, &head.settings.tags));
-    LifecycleSubject { key: head.key.as_str(), object, written: head.modified, rank: *rank }
+pub(super) fn lifecycle_subject(
+    (version, rank): &(ListedVersion, VersionPosition),
+) -> LifecycleSubject<'_> {
+    let record = &version.head;
+    let object = (!version.is_marker).then_some((record.size, &record.settings.tags));
+    LifecycleSubject { key: record.key.as_str(), object, written: record.modified, rank: *rank }
 }
 
 /// Returns whether a version has expired and may be deleted. Object lock does not protect the
@@ -125,7 +127,7 @@ fn is_due_to_expire(
     (now, day): (UnixMillis, Duration),
 ) -> bool {
     let (version, rank) = listed;
-    is_expired(&bucket.settings.lifecycle, &aging(listed), now, day)
+    is_expired(&bucket.settings.lifecycle, &lifecycle_subject(listed), now, day)
         && (*rank == VersionPosition::Current
             || version.head.lock.check_deletion(Bypass::Nothing, now).is_ok())
 }
@@ -155,7 +157,7 @@ impl GarbageCollector {
     }
 
     async fn scan_all_buckets(&self, day: Duration) {
-        for bucket in self.catalog.directory.buckets() {
+        for bucket in self.catalog.registry.buckets() {
             if let Err(error) = self.scan_bucket(bucket.id, day).await {
                 tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
             }
@@ -186,7 +188,7 @@ impl GarbageCollector {
 
     /// Returns the current bucket record if the bucket is strong and has an enabled rule.
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
-        let bucket = self.catalog.directory.bucket_by_id(bucket)?;
+        let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
         (bucket.level == Level::Strong && has_rules).then_some(bucket)
     }
@@ -214,8 +216,8 @@ impl GarbageCollector {
             if page.next.is_none() {
                 ranked.extend(ranker.finish());
             }
-            let is_over = |version: &_| is_due_to_expire(&bucket, version, (now, day));
-            let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_over);
+            let is_due = |version: &_| is_due_to_expire(&bucket, version, (now, day));
+            let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
             self.expire_all(&bucket, &due).await;
             self.transition_all(&bucket, &retained, (now, day)).await;
             let Some((key, version)) = page.next else { return Ok(()) };
@@ -305,8 +307,10 @@ impl GarbageCollector {
             let page = self.catalog.uploads().list(&bucket, &request).await?;
             let mut failures = Vec::new();
             for upload in page.uploads {
-                let begun = (upload.key.as_str(), upload.initiated);
-                if failures.len() >= FAILURES_MAX || !is_upload_expired(rules, begun, now, day) {
+                let key_and_start = (upload.key.as_str(), upload.initiated);
+                if failures.len() >= FAILURES_MAX
+                    || !is_upload_expired(rules, key_and_start, now, day)
+                {
                     continue;
                 }
                 match self.catalog.uploads().abort(&bucket, &upload.key, upload.upload).await {

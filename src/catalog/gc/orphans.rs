@@ -155,7 +155,7 @@ impl GarbageCollector {
             self.throttle(Duration::ZERO).await;
             from = next;
         }
-        self.delete_outlived_extents(&mut pass).await?;
+        self.delete_purged_orphans(&mut pass).await?;
         let read_time = pass.read_time;
         self.store_progress(pass).await.map(|()| read_time)
     }
@@ -204,7 +204,7 @@ impl GarbageCollector {
                     return Visit::Stop;
                 }
                 if let Some((routing, sort)) =
-                    key.get(4..).and_then(|throttle| throttle.split_last_chunk::<16>())
+                    key.get(4..).and_then(|rest| rest.split_last_chunk::<16>())
                 {
                     keys.push(RowKey {
                         table: TableId::Extents,
@@ -323,8 +323,8 @@ impl GarbageCollector {
         }
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
         let stored = self.catalog.coordinator.own_copy(&object_row_of(object), n).await;
-        let head = stored.and_then(|stored| decode_format::<ObjectRow>(&stored.record?).ok());
-        let referenced_extents = head.as_ref().map(extents_of_object).unwrap_or_default();
+        let object_row = stored.and_then(|stored| decode_format::<ObjectRow>(&stored.record?).ok());
+        let referenced_extents = object_row.as_ref().map(extents_of_object).unwrap_or_default();
         suspects.retain(|suspect| !referenced_extents.contains_key(&suspect.candidate.extent.id));
         suspects
     }
@@ -374,7 +374,7 @@ impl GarbageCollector {
     /// versions.
     fn referrers(&self, object: &ObjectName, started_at: HybridTime) -> Referrers {
         let bucket =
-            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
+            bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
         let may_be_rewritten = bucket.is_none_or(|bucket| !bucket.settings.codes.is_empty());
         Referrers::Since(if may_be_rewritten {
             HybridTime::default()
@@ -397,9 +397,9 @@ impl GarbageCollector {
         };
         let referrers: Vec<_> =
             suspects.iter().map(|suspect| self.referrers(object, suspect.started_at)).collect();
-        let copies = ReplicationParams { n, level: Level::Strict };
+        let replication = ReplicationParams { n, level: Level::Strict };
         let references = self
-            .references_of_key(object, copies, referrers.into_iter())
+            .references_of_key(object, replication, referrers.into_iter())
             .await?
             .ok_or_else(no_quorum)?;
         let mut referenced_extents = references.direct;
@@ -417,7 +417,7 @@ impl GarbageCollector {
     }
 
     /// Deletes local extent data whose row was purged, if the extent is unreferenced.
-    async fn delete_outlived_extents(&self, pass: &mut OrphanPass) -> Result<(), CatalogError> {
+    async fn delete_purged_orphans(&self, pass: &mut OrphanPass) -> Result<(), CatalogError> {
         for (extent, record) in self.catalog.blobs.registrar().purged_extents() {
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);

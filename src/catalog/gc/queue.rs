@@ -162,19 +162,19 @@ impl GcEntryKey {
 }
 
 /// Returns the extents that a body references.
-pub(super) fn extents_of_body(place: &BodyLocation) -> ReferencedExtents {
-    let named = |extents: &[ExtentRef], role| {
-        let named = |extent: &ExtentRef| {
+pub(super) fn extents_of_body(body: &BodyLocation) -> ReferencedExtents {
+    let with_role = |extents: &[ExtentRef], role| {
+        let with_role = |extent: &ExtentRef| {
             let ExtentRef { id, length, code } = *extent;
             (id, ReferencedExtent { length, code, role })
         };
-        extents.iter().map(named).collect()
+        extents.iter().map(with_role).collect()
     };
-    match place {
+    match body {
         BodyLocation::Inline { .. } => ReferencedExtents::new(),
-        BodyLocation::Attached(extent) => named(&[*extent], ExtentRole::Attached),
-        BodyLocation::Extents(extents) => named(extents, ExtentRole::Standalone),
-        BodyLocation::Manifest(list) => named(list, ExtentRole::Manifest),
+        BodyLocation::Attached(extent) => with_role(&[*extent], ExtentRole::Attached),
+        BodyLocation::Extents(extents) => with_role(extents, ExtentRole::Standalone),
+        BodyLocation::Manifest(list) => with_role(list, ExtentRole::Manifest),
     }
 }
 
@@ -187,7 +187,9 @@ pub(in crate::catalog) fn extents_of_object(row: &ObjectRow) -> ReferencedExtent
 pub(super) fn body_of_upload_row(row: &UploadRow) -> Option<&BodyLocation> {
     match &row.kind {
         UploadKind::Part { body, .. } => Some(body),
-        UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => Some(&head.body),
+        UploadKind::Upload { state: UploadState::Completing { metadata, .. }, .. } => {
+            Some(&metadata.body)
+        }
         // After completion, the object record holds the references.
         UploadKind::Upload { .. } | UploadKind::Tombstone => None,
     }
@@ -195,7 +197,7 @@ pub(super) fn body_of_upload_row(row: &UploadRow) -> Option<&BodyLocation> {
 
 /// Returns the extents that a version row references.
 pub(in crate::catalog) fn extents_of_version(row: &VersionRow) -> ReferencedExtents {
-    let object = row.stored.as_ref().and_then(|kept| kept.object.as_ref());
+    let object = row.stored.as_ref().and_then(|version| version.object.as_ref());
     object.map(|object| extents_of_body(&object.body)).unwrap_or_default()
 }
 
@@ -211,10 +213,10 @@ pub(in crate::catalog) fn dropped_references(
     incoming: ReferencedExtents,
     after: &ReferencedExtents,
 ) -> ReferencedExtents {
-    let mut dropped_references = before;
-    dropped_references.extend(incoming);
-    dropped_references.retain(|id, _| !after.contains_key(id));
-    dropped_references
+    let mut dropped = before;
+    dropped.extend(incoming);
+    dropped.retain(|id, _| !after.contains_key(id));
+    dropped
 }
 
 fn decode_change<T: Format>(

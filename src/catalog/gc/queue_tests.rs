@@ -45,7 +45,7 @@ fn upload(kind: UploadKind) -> UploadRow {
     UploadRow { version: Version::unminted(), bucket, bucket_epoch: 1, kind, conditional }
 }
 
-fn head(body: BodyLocation) -> Box<StoredObject> {
+fn stored_object(body: BodyLocation) -> Box<StoredObject> {
     Box::new(StoredObject {
         size: 7,
         etag: String::new(),
@@ -87,12 +87,12 @@ proptest! {
         incoming in prop::collection::vec(0_u8..9, 0..5),
         after in prop::collection::vec(0_u8..9, 0..5),
     ) {
-        let lost = dropped_references(referenced(&before), referenced(&incoming), &referenced(&after));
+        let dropped = dropped_references(referenced(&before), referenced(&incoming), &referenced(&after));
 
         for number in 0..9_u8 {
             let named = before.contains(&number) || incoming.contains(&number);
             let expected = named && !after.contains(&number);
-            prop_assert_eq!(lost.contains_key(&id(number)), expected);
+            prop_assert_eq!(dropped.contains_key(&id(number)), expected);
         }
     }
 }
@@ -100,23 +100,24 @@ proptest! {
 #[test]
 fn losing_write_drops_its_extents() {
     // The stored record wins the merge.
-    let lost = dropped_references(referenced(&[1]), referenced(&[2]), &referenced(&[1]));
+    let dropped = dropped_references(referenced(&[1]), referenced(&[2]), &referenced(&[1]));
 
-    assert_eq!(lost, referenced(&[2]));
+    assert_eq!(dropped, referenced(&[2]));
 }
 
 #[test]
 fn referrer_bound_covers_all_possible_versions() {
     let unversioned = ObjectRow {
-        object: Some(*head(extents(&[1]))),
+        object: Some(*stored_object(extents(&[1]))),
         ..ObjectRow::tombstone(BucketId::from_bytes([1; 16]), 1)
     };
     let version = |order: u64| {
         let VersionId::Named(name) = format!("{order:016x}{:016x}", 3).parse().unwrap() else {
             panic!("expected a named version")
         };
-        let lineup = VersionState::of(&unversioned).map(|lineup| VersionState { name, ..lineup });
-        ObjectRow { version_state: lineup, ..unversioned.clone() }
+        let version_state = VersionState::of(&unversioned)
+            .map(|version_state| VersionState { name, ..version_state });
+        ObjectRow { version_state, ..unversioned.clone() }
     };
     let marker = ObjectRow { object: None, ..version(2) };
 
@@ -137,13 +138,13 @@ fn upload_references_extents_only_while_completing() {
     };
 
     let completing = upload(state(UploadState::Completing {
-        head: head(extents(&[1])),
+        metadata: stored_object(extents(&[1])),
         base: None,
         aborted: false,
     }));
     let modified = UnixMillis(2);
     let completed = upload(state(UploadState::Completed {
-        head: head(extents(&[1])),
+        metadata: stored_object(extents(&[1])),
         modified,
         outcome_unknown: false,
     }));

@@ -23,7 +23,7 @@ use super::queue::ExtentRole;
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// The factor by which the pause between rechecks exceeds the duration of a recheck.
-const RECHECK_TIME_SHARE: u32 = 20;
+const RECHECK_PAUSE_FACTOR: u32 = 20;
 
 /// The delay that batches extents which become stranded at about the same time.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
@@ -66,7 +66,7 @@ impl GarbageCollector {
         }
         if is_recheck {
             let now = clock.monotonic();
-            *recheck_at = Some(now + RECHECK_DELAY.max(now.since(started) * RECHECK_TIME_SHARE));
+            *recheck_at = Some(now + RECHECK_DELAY.max(now.since(started) * RECHECK_PAUSE_FACTOR));
         }
         next.within(RECHECK_DELAY).telling(&result)
     }

@@ -12,7 +12,7 @@ use crate::registry::settings::StorageClass;
 use crate::registry::settings::lifecycle::{VersionPosition, class_due};
 
 use super::handle::GarbageCollector;
-use super::lifecycle::{FAILURES_MAX, LIFECYCLE_ACTIONS, aging, log_failures};
+use super::lifecycle::{FAILURES_MAX, LIFECYCLE_ACTIONS, lifecycle_subject, log_failures};
 
 /// The number of concurrent transitions. It is low to limit the impact on clients.
 const CONCURRENT_TRANSITIONS: usize = 2;
@@ -24,7 +24,7 @@ fn due_class(
     (now, day): (UnixMillis, Duration),
 ) -> Option<StorageClass> {
     let rules = (&bucket.settings.lifecycle[..], bucket.settings.small_objects);
-    class_due(rules, (&aging(listed), listed.0.head.class), now, day)
+    class_due(rules, (&lifecycle_subject(listed), listed.0.head.class), now, day)
 }
 
 impl GarbageCollector {

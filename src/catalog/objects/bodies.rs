@@ -25,7 +25,7 @@ const EXTENTS_IN_RECORD_MAX: usize = 64;
 
 /// A stored body that no record references yet.
 pub(in crate::catalog) struct StoredBody {
-    pub(in crate::catalog) place: BodyLocation,
+    pub(in crate::catalog) body_location: BodyLocation,
     pub(in crate::catalog) inline: Bytes,
     /// The plaintext size in bytes, which may differ from the stored size.
     pub(in crate::catalog) size: u64,
@@ -49,7 +49,7 @@ impl BodyCipher {
 
     fn stored(
         self,
-        (place, inline): (BodyLocation, Bytes),
+        (location, inline): (BodyLocation, Bytes),
         size: u64,
         verified: VerifiedBody,
     ) -> Result<StoredBody, CatalogError> {
@@ -61,7 +61,14 @@ impl BodyCipher {
             Box::new(encryption.with_salts(vec![key.salt]))
         };
         let encryption = self.0.map(with_salt);
-        Ok(StoredBody { place, inline, size, etag, checksums: verified.checksums, encryption })
+        Ok(StoredBody {
+            body_location: location,
+            inline,
+            size,
+            etag,
+            checksums: verified.checksums,
+            encryption,
+        })
     }
 }
 
@@ -124,32 +131,32 @@ impl Catalog {
         let mut buffer = BodyBuffer::default();
         while let Some(piece) = body.next().await? {
             if buffer.len() + piece.len() > attached_max {
-                let started_at = vec![buffer.whole(), piece];
-                return self.stream_body(params, started_at, body, encryption).await;
+                let buffered = vec![buffer.whole(), piece];
+                return self.stream_body(params, buffered, body, encryption).await;
             }
             buffer.push(piece, declared_length);
         }
         let verified = body.verify()?;
         let (size, body_cipher) = (buffer.len(), self.body_cipher(encryption)?);
-        let whole = body_cipher.whole(buffer.whole())?;
+        let data = body_cipher.whole(buffer.whole())?;
         if size <= self.limits.inline_max.as_usize() {
-            let length = u32::try_from(whole.len()).map_err(|_| CatalogError::Internal {
+            let length = u32::try_from(data.len()).map_err(|_| CatalogError::Internal {
                 reason: "the inline body is too long".into(),
             })?;
-            let place = BodyLocation::Inline { crc: Crc32c::of(&whole), length };
-            return body_cipher.stored((place, whole), size as u64, verified);
+            let location = BodyLocation::Inline { crc: Crc32c::of(&data), length };
+            return body_cipher.stored((location, data), size as u64, verified);
         }
-        let extent = self.blobs.put_small(params, whole).await?;
-        let place = BodyLocation::Extents(vec![extent]);
-        body_cipher.stored((place, Bytes::new()), size as u64, verified)
+        let extent = self.blobs.put_small(params, data).await?;
+        let location = BodyLocation::Extents(vec![extent]);
+        body_cipher.stored((location, Bytes::new()), size as u64, verified)
     }
 
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
-    /// `started_at` holds the pieces that were already read from `body`.
+    /// `buffered` holds the pieces that were already read from `body`.
     pub(in crate::catalog) async fn stream_body(
         &self,
         params: BlobWriteParams,
-        started_at: Vec<Bytes>,
+        buffered: Vec<Bytes>,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
@@ -157,9 +164,9 @@ impl Catalog {
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
         let params = self.with_registered_code(params).await;
         let mut writer = self.blobs.writer(params.clone());
-        let (mut size, mut started_at) = (0u64, started_at.into_iter());
+        let (mut size, mut buffered) = (0u64, buffered.into_iter());
         loop {
-            let next = match started_at.next() {
+            let next = match buffered.next() {
                 Some(piece) => Some(piece),
                 None => body.next().await?,
             };
@@ -182,12 +189,12 @@ impl Catalog {
             writer.push(encryptor.finish()?).await?;
         }
         let extents = writer.finish().await?;
-        let place = self.place(params, extents).await?;
-        body_cipher.stored((place, Bytes::new()), size, verified)
+        let location = self.body_location(params, extents).await?;
+        body_cipher.stored((location, Bytes::new()), size, verified)
     }
 
     /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.
-    pub(in crate::catalog) async fn place(
+    pub(in crate::catalog) async fn body_location(
         &self,
         params: BlobWriteParams,
         extents: Vec<ExtentRef>,
@@ -206,9 +213,9 @@ impl Catalog {
     pub(in crate::catalog) async fn extents_of(
         &self,
         bucket: &BucketRecord,
-        place: &BodyLocation,
+        location: &BodyLocation,
     ) -> Result<Vec<ExtentRef>, CatalogError> {
-        match place {
+        match location {
             BodyLocation::Extents(extents) => Ok(extents.clone()),
             BodyLocation::Attached(extent) => Ok(vec![*extent]),
             BodyLocation::Inline { .. } => Ok(Vec::new()),

@@ -39,7 +39,7 @@ impl Catalog {
         }
         match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
             Err(CatalogError::BucketChanging) => {
-                let fresh = self.directory.refresh_bucket(bucket).await?;
+                let fresh = self.registry.refresh_bucket(bucket).await?;
                 if fresh.level != Level::Strong {
                     return Err(CatalogError::BucketChanging);
                 }

@@ -43,7 +43,7 @@ impl Catalog {
             match self.delete_only_version(bucket, key, &deletion.condition).await {
                 // The bucket has become versioned, so delete its `null` version.
                 Err(CatalogError::BucketChanging) => {
-                    fresh = self.directory.refresh_bucket(bucket).await?;
+                    fresh = self.registry.refresh_bucket(bucket).await?;
                     bucket = &fresh;
                 }
                 deleted => return deleted,

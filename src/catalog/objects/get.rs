@@ -30,7 +30,7 @@ pub struct ObjectReader {
     blobs: Blobs,
     n: usize,
     routing: Bytes,
-    place: BodyLocation,
+    location: BodyLocation,
     inline: Bytes,
 }
 
@@ -49,9 +49,10 @@ impl Catalog {
         version: Option<VersionId>,
     ) -> Result<ObjectReader, CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
-        let head = found.head(key);
-        let FoundVersion { object: StoredObject { body: place, .. }, inline, served, .. } = found;
-        if let BodyLocation::Inline { crc, .. } = place
+        let record = found.to_record(key);
+        let FoundVersion { object: StoredObject { body: location, .. }, inline, served, .. } =
+            found;
+        if let BodyLocation::Inline { crc, .. } = location
             && !crc.matches(&inline)
         {
             return Err(CatalogError::BytesUnavailable {
@@ -59,7 +60,15 @@ impl Catalog {
             });
         }
         let (blobs, n) = (self.blobs.clone(), usize::from(bucket.n));
-        Ok(ObjectReader { head, served, blobs, n, routing: routing_of(bucket, key), place, inline })
+        Ok(ObjectReader {
+            head: record,
+            served,
+            blobs,
+            n,
+            routing: routing_of(bucket, key),
+            location,
+            inline,
+        })
     }
 
     /// Reads the metadata of the given version, or of the current version.
@@ -73,7 +82,7 @@ impl Catalog {
         version: Option<VersionId>,
     ) -> Result<(ObjectRecord, ServiceLevel), CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
-        Ok((found.head(key), found.served))
+        Ok((found.to_record(key), found.served))
     }
 }
 
@@ -111,7 +120,7 @@ impl ObjectReader {
 
     /// Streams the stored bytes in `range` without decrypting them.
     fn read_stored(&self, range: Range<u64>) -> ByteStream {
-        match &self.place {
+        match &self.location {
             BodyLocation::Inline { .. } => {
                 Box::pin(once(std::future::ready(self.inline_range(range))))
             }

@@ -65,18 +65,18 @@ impl Catalog {
         let response =
             join_all(replicas.iter().map(|replica| self.lost_writes_on(*replica, &row))).await;
         let mut lost: BTreeMap<Dot, LostWrite> = BTreeMap::new();
-        let mut unheard = Vec::new();
+        let mut unresponsive = Vec::new();
         for (replica, response) in replicas.iter().zip(response) {
             match response {
                 Ok(response) => lost.extend(response.into_iter().map(|write| (write.dot, write))),
                 Err(error) => {
                     tracing::debug!(%replica, %error, "lost-write query to a replica failed");
-                    unheard.push(*replica);
+                    unresponsive.push(*replica);
                 }
             }
         }
         let mut lost: Vec<LostWrite> = lost.into_values().collect();
         lost.sort_by_key(|write| std::cmp::Reverse(write.stamp));
-        Ok(ObjectHistory { current, lost, unheard })
+        Ok(ObjectHistory { current, lost, unheard: unresponsive })
     }
 }

@@ -350,8 +350,8 @@ impl Catalog {
         };
         let object_row = read.record.and_then(|record| decode_format::<ObjectRow>(&record).ok());
         object_row.as_ref().and_then(VersionState::of).is_some_and(|version_state| {
-            let is_copy =
-                version_state.place == VersionLocation::ObjectRecord && version_state.name == name;
+            let is_copy = version_state.location == VersionLocation::ObjectRecord
+                && version_state.name == name;
             is_copy
                 || (stored.version == Some(VersionId::Null) && version_state.null() != Some(name))
         })

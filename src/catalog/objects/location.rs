@@ -53,7 +53,7 @@ impl Catalog {
         let layout = self.coordinator.layout()?;
         let partition = layout.partition_of(&row.routing);
         let n = usize::from(bucket.n);
-        let owners = self
+        let replicas = self
             .coordinator
             .holdings(&row, n)
             .await?
@@ -77,7 +77,7 @@ impl Catalog {
             token: Token::of(&row.routing),
             partition,
             layout_version: layout.version().0,
-            owners,
+            owners: replicas,
             fallbacks: ReplicaSet::of(&layout, partition).fallbacks(n).to_vec(),
         })
     }

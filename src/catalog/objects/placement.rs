@@ -65,9 +65,9 @@ impl Catalog {
                 true => object_row(bucket, key).routing,
                 false => Bytes::copy_from_slice(extent.id.as_bytes()),
             };
-            let owners =
+            let replicas =
                 self.blobs.prober().shares(*extent, &routing, usize::from(bucket.n)).await?;
-            extents.push(ExtentPlacement { extent: *extent, owners });
+            extents.push(ExtentPlacement { extent: *extent, owners: replicas });
         }
         let (size, copies, extents_count) = (object.size, self.replicas_of(bucket), all.len());
         Ok(BodyPlacement { size, copies, extents_count, extents })

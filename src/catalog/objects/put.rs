@@ -50,9 +50,9 @@ impl Catalog {
         // whose data may have been garbage collected.
         let started_at = self.coordinator.site().now();
         let class = object.class.unwrap_or(bucket.settings.class);
-        let bytes = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
+        let params = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
         let original = object.encryption.clone();
-        let mut stored = self.store_body(bytes, body, object.encryption).await?;
+        let mut stored = self.store_body(params, body, object.encryption).await?;
         if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
             Box::pin(self.follow_rotation(bucket, &key, encryption, *original)).await;
         }
@@ -64,14 +64,14 @@ impl Catalog {
             ),
         };
         let (checksums, later_checksums) = split_by_compatibility(stored.checksums);
-        let live = StoredObject {
+        let metadata = StoredObject {
             size: stored.size,
             etag: stored.etag,
             headers: object.headers,
             checksums,
             later_checksums,
             parts: Vec::new(),
-            body: stored.place,
+            body: stored.body_location,
             upload: None,
             lock: object.lock,
             settings: object.settings,
@@ -79,10 +79,13 @@ impl Catalog {
             class,
             encryption: stored.encryption,
         };
-        self.check_master_key_exists(live.encryption.as_deref())?;
+        self.check_master_key_exists(metadata.encryption.as_deref())?;
         probe::crash_point("body stored, object record not written");
-        let new =
-            RecordUpdate { object: Some(live), inline: stored.inline, ..RecordUpdate::default() };
+        let new = RecordUpdate {
+            object: Some(metadata),
+            inline: stored.inline,
+            ..RecordUpdate::default()
+        };
         let receipt = self.write_object_row(bucket, &key, new, condition, started_at).await?;
         size_reservation.into_iter().chain([reservation]).for_each(QuotaReservation::done);
         Ok(receipt)
@@ -145,7 +148,7 @@ impl Catalog {
     }
 
     fn has_become_versioned(&self, bucket: &BucketRecord) -> bool {
-        self.directory.bucket_by_id(bucket.id).is_some_and(|now| now.is_versioned())
+        self.registry.bucket_by_id(bucket.id).is_some_and(|now| now.is_versioned())
     }
 
     /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.
@@ -156,12 +159,12 @@ impl Catalog {
         new: &RecordUpdate,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
-        let update = |bucket: &BucketRecord| ObjectRow {
+        let build = |bucket: &BucketRecord| ObjectRow {
             object: new.object.clone(),
             ..ObjectRow::last_write_wins(bucket)
         };
         let row = object_row(bucket, key);
-        let written = self.write_current(bucket, &row, update, &new.inline, started_at).await;
+        let written = self.write_current(bucket, &row, build, &new.inline, started_at).await;
         PutReceipt::of(&written.map_err(CatalogError::without_condition)?, key)
     }
 }

@@ -37,8 +37,8 @@ impl Catalog {
         version: Option<VersionId>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
-        let change = move |live: &StoredObject| {
-            Ok(StoredObject { settings: change(&live.settings)?, ..live.clone() })
+        let change = move |object: &StoredObject| {
+            Ok(StoredObject { settings: change(&object.settings)?, ..object.clone() })
         };
         self.update_metadata(bucket, key, version, Arc::new(change)).await
     }
@@ -54,7 +54,7 @@ impl Catalog {
         match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
             // The bucket may have become versioned, which requires a different update path.
             Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
-                let fresh = self.directory.refresh_bucket(bucket).await?;
+                let fresh = self.registry.refresh_bucket(bucket).await?;
                 if fresh.level != Level::Strong {
                     return Err(CatalogError::BucketChanging);
                 }
@@ -81,18 +81,18 @@ impl Catalog {
         let (may_share, level) = (self.may_share_bytes(bucket), bucket.level);
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
-            let live = row.object.as_ref().ok_or(CatalogError::NoSuchKey)?;
-            let mut live = change(live)?;
-            if !may_share && !matches!(live.body, BodyLocation::Inline { .. }) {
+            let object = row.object.as_ref().ok_or(CatalogError::NoSuchKey)?;
+            let mut object = change(object)?;
+            if !may_share && !matches!(object.body, BodyLocation::Inline { .. }) {
                 let reason = format!(
                     "cannot change the tags or ACL of an object of this size at consistency \
                      level {level}; set them when you write the object"
                 );
                 return Err(CatalogError::Refused { reason });
             }
-            live.settings.written.get_or_insert(UnixMillis(row.written().millis()));
-            live.data_write = Some(row.original_write());
-            let object = Some(live);
+            object.settings.written.get_or_insert(UnixMillis(row.written().millis()));
+            object.data_write = Some(row.original_write());
+            let object = Some(object);
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
         self.update_in_place(bucket, key, Arc::new(update), started_at).await
@@ -113,10 +113,10 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         let replace = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
-            let live = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
-            let (headers, settings) = (headers.clone(), change(&live.settings)?);
-            let first = Some(row.original_write());
-            let object = Some(StoredObject { headers, settings, data_write: first, ..live });
+            let object = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
+            let (headers, settings) = (headers.clone(), change(&object.settings)?);
+            let data_write = Some(row.original_write());
+            let object = Some(StoredObject { headers, settings, data_write, ..object });
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
         self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
@@ -128,7 +128,7 @@ impl Catalog {
     #[must_use]
     pub fn may_share_bytes(&self, bucket: &BucketRecord) -> bool {
         let bucket_level =
-            self.directory.bucket_by_id(bucket.id).map_or(bucket.level, |now| now.level);
+            self.registry.bucket_by_id(bucket.id).map_or(bucket.level, |now| now.level);
         !bucket_level.is_sloppy() && !bucket.level.is_sloppy() && !bucket.is_versioned()
     }
 }

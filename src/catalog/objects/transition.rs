@@ -91,33 +91,33 @@ impl Catalog {
                 return Ok(());
             }
             // The lifecycle rule was evaluated against the listed version.
-            let head = found.head(key);
-            if (head.modified, &head.etag) != (listed.head.modified, &listed.head.etag) {
+            let record = found.to_record(key);
+            if (record.modified, &record.etag) != (listed.head.modified, &listed.head.etag) {
                 return Err(CatalogError::ConditionFailed);
             }
             // Take the start time before storing any data, because replicas use it to reject
             // records whose data may have been garbage collected.
             let started_at = self.coordinator.site().start_time();
-            let bytes = self.extent_write_params_for_class(class, bucket, key, started_at)?;
+            let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
             // Small bodies are replicated in every class.
             let mut extents = match found.object.has_small_body(self.limits.attached_max) {
                 true => Vec::new(),
                 false => self.extents_of(bucket, &found.object.body).await?,
             };
-            let moved = self.rewrite_batch(&bytes, &mut extents, code).await?;
+            let moved = self.rewrite_batch(&params, &mut extents, code).await?;
             let is_last = !extents.iter().any(|extent| needs_rewrite(extent, code));
             let body = match moved {
-                true => self.place(bytes, extents).await?,
+                true => self.body_location(params, extents).await?,
                 false => found.object.body.clone(),
             };
             probe::crash_point("data stored in a new class, record not updated");
             let before = found.object.body;
-            let change = move |live: &StoredObject| {
-                if live.body != before {
+            let change = move |object: &StoredObject| {
+                if object.body != before {
                     return Err(CatalogError::ConditionFailed);
                 }
-                let class = if is_last { class } else { live.class };
-                Ok(StoredObject { body: body.clone(), class, ..live.clone() })
+                let class = if is_last { class } else { object.class };
+                Ok(StoredObject { body: body.clone(), class, ..object.clone() })
             };
             self.update_body_reference(target, change, started_at).await?;
             if is_last {
@@ -131,7 +131,7 @@ impl Catalog {
     /// was rewritten.
     async fn rewrite_batch(
         &self,
-        bytes: &BlobWriteParams,
+        params: &BlobWriteParams,
         extents: &mut [ExtentRef],
         code: Option<Code>,
     ) -> Result<bool, CatalogError> {
@@ -145,9 +145,9 @@ impl Catalog {
             if moved && clock.monotonic() >= deadline {
                 break;
             }
-            let copy = self.copy_extent(bytes.clone(), *extent).await?;
+            let copy = self.copy_extent(params.clone(), *extent).await?;
             if copy.code != code {
-                self.blobs.discard(vec![copy], bytes);
+                self.blobs.discard(vec![copy], params);
                 return Err(unavailable_error("too many of the required nodes are down"));
             }
             *extent = copy;
@@ -157,15 +157,15 @@ impl Catalog {
     }
 
     /// Copies one extent and waits until all nodes of the copy have their shares. The copy is
-    /// replicated if the code in `bytes` cannot currently be written.
+    /// replicated if the code in `params` cannot currently be written.
     pub(in crate::catalog) async fn copy_extent(
         &self,
-        bytes: BlobWriteParams,
+        params: BlobWriteParams,
         extent: ExtentRef,
     ) -> Result<ExtentRef, CatalogError> {
-        let bytes = self.with_registered_code(bytes).await;
-        let n = bytes.n;
-        let mut writer = self.blobs.writer(bytes.clone());
+        let params = self.with_registered_code(params).await;
+        let n = params.n;
+        let mut writer = self.blobs.writer(params.clone());
         let mut old = self.blobs.reader().read(&[extent], n, 0..extent.length);
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;
@@ -182,7 +182,7 @@ impl Catalog {
         };
         let stored = self.await_all_shares(new, n).await;
         if stored.is_err() {
-            self.blobs.discard(vec![new], &bytes);
+            self.blobs.discard(vec![new], &params);
         }
         stored.map(|()| new)
     }
@@ -223,11 +223,11 @@ impl Catalog {
         }
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
-            let mut live = change(row.object.as_ref().ok_or(CatalogError::NoSuchKey)?)?;
-            live.settings.written.get_or_insert(UnixMillis(row.written().millis()));
-            live.data_write = Some(row.original_write());
+            let mut object = change(row.object.as_ref().ok_or(CatalogError::NoSuchKey)?)?;
+            object.settings.written.get_or_insert(UnixMillis(row.written().millis()));
+            object.data_write = Some(row.original_write());
             Ok(RecordUpdate {
-                object: Some(live),
+                object: Some(object),
                 inline: inline.clone(),
                 ..RecordUpdate::default()
             })

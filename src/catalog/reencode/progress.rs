@@ -88,9 +88,9 @@ impl Catalog {
             let cleared_for = self.backlog.shards.lock().get(&shard).and_then(|it| it.cleared_for);
             !has_new_wide_extent && cleared_for == Some(plan)
         };
-        let buckets = self.directory.buckets();
+        let buckets = self.registry.buckets();
         let affected = buckets.iter().filter(|bucket| may_be_too_wide(layout, bucket));
-        self.directory.unready().is_none()
+        self.registry.unready().is_none()
             && affected.flat_map(|bucket| self.shards_to_reencode(layout, bucket)).all(is_clear)
     }
 
@@ -121,7 +121,7 @@ impl Catalog {
     pub fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         let (before, after) = (layout.fragment_placement(), target.fragment_placement());
         let mut affected: BTreeMap<(Code, Option<Code>), Vec<String>> = BTreeMap::new();
-        for bucket in self.directory.buckets() {
+        for bucket in self.registry.buckets() {
             let old = self.encoding_policy(layout, &before, &bucket);
             let new = self.encoding_policy(layout, &after, &bucket);
             for &code in &bucket.settings.codes {

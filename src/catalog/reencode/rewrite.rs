@@ -25,7 +25,7 @@ const BATCH_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RewritePermit {
     /// The least urgent mismatch that may be rewritten.
-    pub(super) least: Mismatch,
+    pub(super) min_urgency: Mismatch,
     /// The maximum number of fragments for which enough nodes are up.
     pub(super) width: usize,
 }
@@ -52,24 +52,24 @@ impl Catalog {
         // whose extents may have been garbage collected.
         let started_at = self.coordinator.site().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
-            matches!(body.place, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
+            matches!(body.location, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
                 && !matches!(body.holder, BodyRecord::Completion)
         });
         let Some(body) = body else { return Ok(RewriteResult::default()) };
         // Do not use fallback nodes, because every replica must hold the copy before the original
         // is released.
-        let bytes = BlobWriteParams {
+        let params = BlobWriteParams {
             level: Level::Strict,
             ..extent_write_params(shard.bucket, &body.key, started_at)
         };
-        let mut extents = self.extents_of(shard.bucket, &body.place).await?;
-        let rewritten = self.copy_batch(shard, (&body, &bytes), &mut extents, permit).await?;
+        let mut extents = self.extents_of(shard.bucket, &body.location).await?;
+        let rewritten = self.copy_batch(shard, (&body, &params), &mut extents, permit).await?;
         if rewritten.amount.bytes == 0 {
             return Ok(rewritten);
         }
-        let place = self.place(bytes, extents).await?;
+        let location = self.body_location(params, extents).await?;
         probe::crash_point("body re-encoded, record not changed");
-        match self.replace_body(shard, &body, place, started_at).await {
+        match self.replace_body(shard, &body, location, started_at).await {
             Ok(()) => {
                 probe::sometimes("a body is re-encoded");
                 Ok(rewritten)
@@ -89,7 +89,7 @@ impl Catalog {
     async fn copy_batch(
         &self,
         shard: Shard<'_>,
-        (body, bytes): (&ScannedBody, &BlobWriteParams),
+        (body, params): (&ScannedBody, &BlobWriteParams),
         extents: &mut [ExtentRef],
         permit: RewritePermit,
     ) -> Result<RewriteResult, CatalogError> {
@@ -99,7 +99,7 @@ impl Catalog {
         for extent in extents {
             let form = ExtentForm::of(extent);
             let mismatch = shard.policy.classify(body.class, form);
-            let Some(mismatch) = mismatch.filter(|it| *it >= permit.least) else { continue };
+            let Some(mismatch) = mismatch.filter(|it| *it >= permit.min_urgency) else { continue };
             if copied > 0 && clock.monotonic() >= deadline {
                 let amount = StorageAmount { bytes: copied, objects: 0 };
                 return Ok(RewriteResult { amount, has_more: true });
@@ -107,7 +107,7 @@ impl Catalog {
             let code = shard.policy.destination(body.class, form);
             let code = code.filter(|code| code.fragments() <= permit.width);
             match self
-                .copy_paced(BlobWriteParams { code, ..bytes.clone() }, *extent, mismatch)
+                .copy_paced(BlobWriteParams { code, ..params.clone() }, *extent, mismatch)
                 .await
             {
                 Ok(copy) => {
@@ -138,16 +138,16 @@ impl Catalog {
     /// Copies one extent, then pauses to leave disk and network capacity for clients.
     async fn copy_paced(
         &self,
-        bytes: BlobWriteParams,
+        params: BlobWriteParams,
         extent: ExtentRef,
         mismatch: Mismatch,
     ) -> Result<ExtentRef, CatalogError> {
         let clock = &self.coordinator.site().clock;
         let started = clock.monotonic();
-        let copy = self.copy_extent(bytes.clone(), extent).await?;
+        let copy = self.copy_extent(params.clone(), extent).await?;
         // Falling back to replicas is an improvement only for an extent that is at risk.
-        if copy.code != bytes.code && mismatch < Mismatch::ZoneUnsafe {
-            self.blobs.discard(vec![copy], &bytes);
+        if copy.code != params.code && mismatch < Mismatch::ZoneUnsafe {
+            self.blobs.discard(vec![copy], &params);
             let reason = "too few nodes accepted the fragments".to_owned();
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         }
@@ -156,24 +156,24 @@ impl Catalog {
         Ok(copy)
     }
 
-    /// Updates the record of `body` to reference `place`. Returns [`CatalogError::ConditionFailed`]
+    /// Updates the record of `body` to reference `location`. Returns [`CatalogError::ConditionFailed`]
     /// if the record references a different body.
     async fn replace_body(
         &self,
         shard: Shard<'_>,
         body: &ScannedBody,
-        place: BodyLocation,
+        location: BodyLocation,
         started_at: HybridTime,
     ) -> Result<(), CatalogError> {
-        let (bucket, key, before) = (shard.bucket, &body.key, body.place.clone());
+        let (bucket, key, before) = (shard.bucket, &body.key, body.location.clone());
         match &body.holder {
             BodyRecord::Completion => Err(CatalogError::ConditionFailed),
             BodyRecord::Part(row) => {
-                self.revise_body(shard, row, body_of_part, (before, place), started_at).await
+                self.revise_body(shard, row, body_of_part, (before, location), started_at).await
             }
             BodyRecord::Object(id) if bucket.level == Level::Strong => {
-                let change = move |live: &StoredObject| match live.body == before {
-                    true => Ok(StoredObject { body: place.clone(), ..live.clone() }),
+                let change = move |object: &StoredObject| match object.body == before {
+                    true => Ok(StoredObject { body: location.clone(), ..object.clone() }),
                     false => Err(CatalogError::ConditionFailed),
                 };
                 let version = bucket.is_versioned().then_some(*id);
@@ -186,7 +186,7 @@ impl Catalog {
             }
             BodyRecord::Object(_) => {
                 let row = object_row(bucket, key);
-                self.revise_body(shard, &row, body_of_object, (before, place), started_at).await
+                self.revise_body(shard, &row, body_of_object, (before, location), started_at).await
             }
         }
     }
@@ -200,11 +200,11 @@ impl Catalog {
         (before, after): (BodyLocation, BodyLocation),
         started_at: HybridTime,
     ) -> Result<(), CatalogError> {
-        let read = self.read::<R>(row, shard.copies(), ReadDetail::Record).await?;
+        let read = self.read::<R>(row, shard.replication(), ReadDetail::Record).await?;
         let mut record = read.row.ok_or(CatalogError::ConditionFailed)?;
         let body = body_of(&mut record).filter(|body| **body == before);
         *body.ok_or(CatalogError::ConditionFailed)? = after;
-        Ok(self.coordinator.revise(row, shard.copies().n, record, started_at).await?)
+        Ok(self.coordinator.revise(row, shard.replication().n, record, started_at).await?)
     }
 }
 

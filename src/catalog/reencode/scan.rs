@@ -69,7 +69,7 @@ pub(super) struct ScannedBody {
     pub(super) key: Key,
     pub(super) holder: BodyRecord,
     pub(super) class: StorageClass,
-    pub(super) place: BodyLocation,
+    pub(super) location: BodyLocation,
 }
 
 /// One index shard and the parameters for reading it.
@@ -82,13 +82,13 @@ pub(super) struct Shard<'a> {
 }
 
 impl Shard<'_> {
-    pub(super) fn copies(&self) -> ReplicationParams {
+    pub(super) fn replication(&self) -> ReplicationParams {
         ReplicationParams { level: self.level, ..ReplicationParams::of(self.bucket) }
     }
 
     /// Returns whether a body may differ from its class, without reading its manifest.
     fn may_differ(&self, body: &ScannedBody) -> bool {
-        matches!(body.place, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
+        matches!(body.location, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
             && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
     }
 }
@@ -110,14 +110,14 @@ fn body_of_object(
     small_max: ByteCount,
 ) -> Result<Option<ScannedBody>, CatalogError> {
     let row = decode_format::<ObjectRow>(record)?;
-    let (Some(lineup), Some(object)) = (VersionState::of(&row), row.object) else {
+    let (Some(version_state), Some(object)) = (VersionState::of(&row), row.object) else {
         return Ok(None);
     };
     if object.has_small_body(small_max) {
         return Ok(None);
     }
-    let (key, holder) = (key_of(cursor.from.clone())?, BodyRecord::Object(lineup.id()));
-    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, place: object.body }))
+    let (key, holder) = (key_of(cursor.from.clone())?, BodyRecord::Object(version_state.id()));
+    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, location: object.body }))
 }
 
 fn body_of_version(
@@ -132,7 +132,7 @@ fn body_of_version(
     let (key, name) = parse_version_key(&cursor.from).ok_or_else(|| malformed("versions"))?;
     let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
     let (key, holder) = (key_of(key)?, BodyRecord::Object(id));
-    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, place: object.body }))
+    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, location: object.body }))
 }
 
 impl Catalog {
@@ -182,10 +182,11 @@ impl Catalog {
         let (key, upload) =
             parse_upload_or_part_key(&cursor.from).ok_or_else(|| malformed("uploads"))?;
         let key = key_of(key)?;
-        let place = match decode_format::<UploadRow>(record)?.kind {
-            UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
-                let (holder, class, place) = (BodyRecord::Completion, head.class, head.body);
-                return Ok(Some(ScannedBody { cursor, key, holder, class, place }));
+        let location = match decode_format::<UploadRow>(record)?.kind {
+            UploadKind::Upload { state: UploadState::Completing { metadata, .. }, .. } => {
+                let (holder, class, location) =
+                    (BodyRecord::Completion, metadata.class, metadata.body);
+                return Ok(Some(ScannedBody { cursor, key, holder, class, location }));
             }
             UploadKind::Upload { .. } | UploadKind::Tombstone => return Ok(None),
             UploadKind::Part { body, .. } => body,
@@ -196,7 +197,7 @@ impl Catalog {
         let (routing, sort) = (shard.routing.clone(), cursor.from.clone());
         let holder = BodyRecord::Part(RowKey { table: TableId::Uploads, routing, sort });
         let class = known.and_then(|(_, class)| class);
-        Ok(class.map(|class| ScannedBody { cursor, key, holder, class, place }))
+        Ok(class.map(|class| ScannedBody { cursor, key, holder, class, location }))
     }
 
     /// Returns the class of an upload, or `None` if the upload is closed and its parts are garbage.
@@ -207,7 +208,7 @@ impl Catalog {
         upload: UploadId,
     ) -> Result<Option<StorageClass>, CatalogError> {
         let row = upload_row(shard.bucket, key, upload);
-        let read = self.read::<UploadRow>(&row, shard.copies(), ReadDetail::Record).await?;
+        let read = self.read::<UploadRow>(&row, shard.replication(), ReadDetail::Record).await?;
         Ok(match read.row.map(|row| row.kind) {
             Some(UploadKind::Upload {
                 object,
@@ -226,11 +227,12 @@ impl Catalog {
     ) -> Result<Option<ScannedBody>, CatalogError> {
         let (bucket, key) = (shard.bucket, &body.key);
         let found = match &body.holder {
-            BodyRecord::Completion => Some((body.class, body.place.clone())),
+            BodyRecord::Completion => Some((body.class, body.location.clone())),
             BodyRecord::Part(row) => {
-                let read = self.read::<UploadRow>(row, shard.copies(), ReadDetail::Record).await?;
+                let read =
+                    self.read::<UploadRow>(row, shard.replication(), ReadDetail::Record).await?;
                 match read.row.map(|row| row.kind) {
-                    Some(UploadKind::Part { body: place, .. }) => Some((body.class, place)),
+                    Some(UploadKind::Part { body: location, .. }) => Some((body.class, location)),
                     _ => None,
                 }
             }
@@ -243,11 +245,12 @@ impl Catalog {
             }
             BodyRecord::Object(_) => {
                 let row = object_row(bucket, key);
-                let read = self.read::<ObjectRow>(&row, shard.copies(), ReadDetail::Record).await?;
+                let read =
+                    self.read::<ObjectRow>(&row, shard.replication(), ReadDetail::Record).await?;
                 read.row.and_then(|row| row.object).map(|object| (object.class, object.body))
             }
         };
-        Ok(found.map(|(class, place)| ScannedBody { class, place, ..body.clone() }))
+        Ok(found.map(|(class, location)| ScannedBody { class, location, ..body.clone() }))
     }
 
     /// Returns the extents of `body` that differ from its class.
@@ -277,7 +280,7 @@ impl Catalog {
         if !shard.may_differ(body) {
             return Ok(Vec::new());
         }
-        let extents = self.extents_of(shard.bucket, &body.place).await?;
+        let extents = self.extents_of(shard.bucket, &body.location).await?;
         // A lifecycle transition encodes a large object in several commits, and changes its class with the last one.
         let may_be_in_transition = extents.len() > 1;
         let is_transitioned = |extent: &ExtentRef| {

@@ -13,9 +13,9 @@ use super::scan::Cursor;
 /// The interval at which a shard without mismatches is recounted, in case a write went unnoticed.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// The pause after a count is `REST_FACTOR` times the count's duration, and at least `REST_MIN`.
-const REST_MIN: Duration = Duration::from_secs(5);
-const REST_FACTOR: u32 = 20;
+/// The pause after a count is `PAUSE_FACTOR` times the count's duration, and at least `PAUSE_MIN`.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_FACTOR: u32 = 20;
 
 /// The backoff after a failure doubles from `BACKOFF_MIN` up to a limit. The limit is lower while a
 /// plan is waiting.
@@ -56,7 +56,7 @@ pub(super) struct Schedule {
     /// The earliest start time of a count that can clear the shard.
     settled_at: Monotonic,
     count_at: Monotonic,
-    rested_at: Monotonic,
+    pause_ends_at: Monotonic,
     retry_at: Monotonic,
     /// Whether a mismatching record has arrived since the last count began.
     is_dirty: bool,
@@ -75,7 +75,7 @@ impl Schedule {
             settle,
             settled_at: now + settle,
             count_at: now,
-            rested_at: now,
+            pause_ends_at: now,
             retry_at: now,
             is_dirty: false,
             is_counted: false,
@@ -89,24 +89,25 @@ impl Schedule {
         if mismatch == Mismatch::TooWide {
             self.status.cleared_for = None;
             self.settled_at = self.settled_at.max(now);
-            self.rested_at = now;
+            self.pause_ends_at = now;
         }
     }
 
-    /// Returns the kind of pass that is due, if any. `least` is the least urgent mismatch that may
+    /// Returns the kind of pass that is due, if any. `min_urgency` is the least urgent mismatch that may
     /// be rewritten.
-    pub(super) fn due(&self, now: Monotonic, least: Option<Mismatch>) -> Option<PassKind> {
+    pub(super) fn due(&self, now: Monotonic, min_urgency: Option<Mismatch>) -> Option<PassKind> {
         if now < self.retry_at {
             return None;
         }
-        let has_work = least.zip(self.status.census.as_ref()).is_some_and(|(least, census)| {
-            census.0.range(least..).any(|(_, amount)| amount.objects > 0)
-        });
+        let has_work =
+            min_urgency.zip(self.status.census.as_ref()).is_some_and(|(min_urgency, census)| {
+                census.0.range(min_urgency..).any(|(_, amount)| amount.objects > 0)
+            });
         match self.pass.as_ref().map(|pass| pass.kind) {
             Some(PassKind::Rewrite) if has_work => Some(PassKind::Rewrite),
             Some(_) => Some(PassKind::Count),
             None if has_work && self.is_counted => Some(PassKind::Rewrite),
-            None => (now >= self.count_at || (self.is_dirty && now >= self.rested_at))
+            None => (now >= self.count_at || (self.is_dirty && now >= self.pause_ends_at))
                 .then_some(PassKind::Count),
         }
     }
@@ -162,13 +163,14 @@ impl Schedule {
         let is_narrow = is_complete && pass.found.of(Mismatch::TooWide).objects == 0;
         let is_settled = pass.started_at >= self.settled_at;
         self.status.cleared_for = self.plan.filter(|_| is_narrow && is_settled);
-        self.rested_at = now + now.since(pass.started_at).saturating_mul(REST_FACTOR).max(REST_MIN);
+        self.pause_ends_at =
+            now + now.since(pass.started_at).saturating_mul(PAUSE_FACTOR).max(PAUSE_MIN);
         self.count_at = match self.plan {
             Some(_) if is_narrow && !is_settled => self.settled_at,
             _ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
             // Recount soon, so that the health warning clears if clients delete the remaining
             // objects.
-            _ => self.rested_at,
+            _ => self.pause_ends_at,
         };
         self.status.census = Some(pass.found.clone());
         pass.found.pending().objects == 0

@@ -65,7 +65,7 @@ const STEP_MAX: Duration = Duration::from_secs(2);
 
 /// The longest pause after a page of a count. There is no such pause while a plan waits for the
 /// shard.
-const PAGE_REST_MAX: Duration = Duration::from_millis(500);
+const PAGE_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The disk usage, in percent, at which rewrites stop. It is above the usage at which the collector
 /// shortens the read grace period, so replaced extents are freed quickly and the job can continue.
@@ -99,7 +99,7 @@ struct Conditions {
 impl Conditions {
     /// Returns the least urgent mismatch that may be rewritten in a shard, and the reason why the
     /// others must wait.
-    fn least(&self, task: &ShardTask) -> (Option<Mismatch>, Option<&'static str>) {
+    fn min_urgency(&self, task: &ShardTask) -> (Option<Mismatch>, Option<&'static str>) {
         let needed = task.policy.widest().unwrap_or(0).max(usize::from(task.bucket.n));
         if self.halt.is_some() {
             (None, self.halt)
@@ -174,11 +174,12 @@ impl Reencoder {
             }
         }
         let is_routine = kind == PassKind::Count && task.schedule.plan.is_none();
-        let rest = if is_routine { now.since(started).min(PAGE_REST_MAX) } else { Duration::ZERO };
+        let pause =
+            if is_routine { now.since(started).min(PAGE_PAUSE_MAX) } else { Duration::ZERO };
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.publish_status(&routing, &task);
         self.tasks.insert(routing, task);
-        NextStep::after(rest + Duration::from_millis(1 + busy)).telling(&next)
+        NextStep::after(pause + Duration::from_millis(1 + busy)).telling(&next)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts
@@ -186,7 +187,7 @@ impl Reencoder {
     fn most_urgent(&self, now: Monotonic) -> Option<(Bytes, PassKind)> {
         let due = self.tasks.iter().filter_map(|(routing, task)| {
             let schedule = &task.schedule;
-            let kind = schedule.due(now, self.conditions.least(task).0)?;
+            let kind = schedule.due(now, self.conditions.min_urgency(task).0)?;
             let is_counted = schedule.status.census.is_some();
             Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), routing, kind))
         });
@@ -234,7 +235,7 @@ impl Reencoder {
         let (plan, placements) = (shrinking_plan(layout), self.catalog.classes.placements(layout));
         // Allow one timeout for assembling a body and one for writing its record.
         let settle = self.catalog.coordinator.patience().answer * 2;
-        for bucket in self.catalog.directory.buckets() {
+        for bucket in self.catalog.registry.buckets() {
             let policy =
                 Arc::new(self.catalog.encoding_policy(layout, &placements.target, &bucket));
             if bucket.settings.codes.is_empty() && policy.widest().is_none() {
@@ -276,11 +277,11 @@ impl Reencoder {
     /// Publishes the status of a shard to the rest of the node.
     fn publish_status(&self, routing: &Bytes, task: &ShardTask) {
         let mut status = task.schedule.status.clone();
-        let (least, reason) = self.conditions.least(task);
+        let (min_urgency, reason) = self.conditions.min_urgency(task);
         let is_postponed = |(mismatch, amount): (&Mismatch, &StorageAmount)| {
             *mismatch >= Mismatch::Outdated
                 && amount.objects > 0
-                && least.is_none_or(|least| *mismatch < least)
+                && min_urgency.is_none_or(|min_urgency| *mismatch < min_urgency)
         };
         if status.census.iter().flat_map(|census| &census.0).any(is_postponed) {
             status.wait_reason = status.wait_reason.or(reason.map(str::to_owned));
@@ -412,11 +413,13 @@ impl Reencoder {
     ) -> Result<bool, CatalogError> {
         let mismatches = self.catalog.mismatches(shard, body).await?;
         let worst = mismatches.into_iter().map(|(mismatch, _)| mismatch).max();
-        let permitted = worst.zip(self.conditions.least(task).0);
-        let Some((worst, least)) = permitted.filter(|(worst, least)| worst >= least) else {
+        let permitted = worst.zip(self.conditions.min_urgency(task).0);
+        let Some((worst, min_urgency)) =
+            permitted.filter(|(worst, min_urgency)| worst >= min_urgency)
+        else {
             return Ok(false);
         };
-        let permit = RewritePermit { least, width: self.conditions.width };
+        let permit = RewritePermit { min_urgency, width: self.conditions.width };
         let rewritten = Box::pin(self.catalog.rewrite_body(shard, body, permit)).await?;
         let amount = rewritten.amount;
         pass.has_rewritten |= amount.bytes > 0;

@@ -159,7 +159,7 @@ impl KeyRotation<'_> {
     fn count_references_of(&self, row: &LocalRow, counts: &mut Counts) -> Result<(), CatalogError> {
         // A bucket that this node does not know yet may exist, so only deleted buckets are skipped.
         let bucket =
-            bucket_of(&row.row.routing).filter(|id| !self.catalog.directory.is_deleted(*id));
+            bucket_of(&row.row.routing).filter(|id| !self.catalog.registry.is_deleted(*id));
         let Some(bucket) = bucket else { return Ok(()) };
         for key in references(row.row.table, &row.record)? {
             let scope = CountScope { key, bucket, partition: row.partition.as_u32() };

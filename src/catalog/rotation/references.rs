@@ -114,15 +114,15 @@ impl EncryptedRecord {
         let encryption = match self {
             Self::Object(row) => row.object.as_mut().map(|object| &mut object.encryption),
             Self::Version(row) => {
-                let object = row.stored.as_mut().and_then(|kept| kept.object.as_mut());
+                let object = row.stored.as_mut().and_then(|version| version.object.as_mut());
                 object.map(|object| &mut object.encryption)
             }
             Self::Upload(row) => match &mut row.kind {
                 UploadKind::Upload { object, state: UploadState::Open, .. } => {
                     Some(&mut object.encryption)
                 }
-                UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
-                    Some(&mut head.encryption)
+                UploadKind::Upload { state: UploadState::Completing { metadata, .. }, .. } => {
+                    Some(&mut metadata.encryption)
                 }
                 // A closed upload only supplies the response to a repeated request.
                 UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Tombstone => None,

@@ -53,7 +53,7 @@ impl KeyRotation<'_> {
         generation: u32,
         when_in_use: WhenInUse,
     ) -> Result<KeyCensus, RetireError> {
-        self.catalog.directory.check_retirable(name, generation)?;
+        self.catalog.registry.check_retirable(name, generation)?;
         let key = KeyGeneration::of_cluster(name.clone(), generation);
         // The first count is not fenced, because a fence delays the repair of rows that depend on the generation.
         let mut census = self.census_of(&key).await?;
@@ -63,7 +63,7 @@ impl KeyRotation<'_> {
         if !census.proves_unused() && when_in_use == WhenInUse::Refuse {
             return Err(RetireError::InUse(census));
         }
-        self.catalog.directory.retire_key(name, generation).await?;
+        self.catalog.registry.retire_key(name, generation).await?;
         match census.proves_unused() {
             true => tracing::info!(%name, generation, "retired an unused key generation"),
             false => {

@@ -150,7 +150,7 @@ impl KeyRotation<'_> {
         bucket: BucketId,
         from: RowCursor,
     ) -> Result<RewrapPage, CatalogError> {
-        let Some(bucket) = self.catalog.directory.bucket_by_id(bucket) else {
+        let Some(bucket) = self.catalog.registry.bucket_by_id(bucket) else {
             let reason = "this node does not know the bucket".to_owned();
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         };
@@ -185,18 +185,19 @@ impl KeyRotation<'_> {
         rows: &[LocalRow],
         done: &mut RewrapPage,
     ) -> Result<(), CatalogError> {
-        let (layout, site) = (self.catalog.coordinator.layout()?, self.catalog.coordinator.site());
+        let (layout, context) =
+            (self.catalog.coordinator.layout()?, self.catalog.coordinator.site());
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {
             let replica_set = ReplicaSet::of(&layout, row.partition);
             let replicas = replica_set.owners(usize::from(row.n));
-            done.seen += u64::from(replicas.first() == Some(&site.node));
+            done.seen += u64::from(replicas.first() == Some(&context.node));
             match result {
                 Ok(None) => {}
                 Ok(Some(revision)) => {
                     done.rewrapped += 1;
-                    for peer in replicas.iter().filter(|node| **node != site.node) {
+                    for peer in replicas.iter().filter(|node| **node != context.node) {
                         outgoing.entry(*peer).or_default().push(revision.clone());
                     }
                 }
@@ -210,7 +211,7 @@ impl KeyRotation<'_> {
         join_all(outgoing.into_iter().map(|(peer, batch)| self.send_revisions(peer, batch))).await;
         let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
         if pause > 0 {
-            site.clock.sleep(Duration::from_millis(pause)).await;
+            context.clock.sleep(Duration::from_millis(pause)).await;
         }
         Ok(())
     }

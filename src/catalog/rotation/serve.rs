@@ -53,7 +53,7 @@ impl KeyRotation<'_> {
             KeyRequest::RewrapRows { coordinator, bucket, from } => {
                 if from == RowCursor::default() {
                     // A node that missed the rotation would consider all of its rows current.
-                    self.catalog.directory.fetch_keys_from(coordinator).await?;
+                    self.catalog.registry.fetch_keys_from(coordinator).await?;
                 }
                 return self.rewrap_local_page(bucket, from).await.map(KeyReply::Rewrapped);
             }

@@ -104,12 +104,12 @@ impl StoredObject {
     }
 
     /// Returns the object's metadata for the frontends.
-    pub(crate) fn head(&self, key: &Key, modified: UnixMillis) -> ObjectRecord {
-        self.clone().into_head(key.clone(), modified)
+    pub(crate) fn to_record(&self, key: &Key, modified: UnixMillis) -> ObjectRecord {
+        self.clone().into_record(key.clone(), modified)
     }
 
     /// Works like [`StoredObject::head`], but without cloning.
-    fn into_head(mut self, key: Key, modified: UnixMillis) -> ObjectRecord {
+    fn into_record(mut self, key: Key, modified: UnixMillis) -> ObjectRecord {
         self.checksums.append(&mut self.later_checksums);
         ObjectRecord {
             key,
@@ -149,7 +149,7 @@ pub(crate) struct VersionState {
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
     pub(in crate::catalog) is_null: bool,
     #[serde(rename = "p")]
-    pub(in crate::catalog) place: VersionLocation,
+    pub(in crate::catalog) location: VersionLocation,
     /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(in crate::catalog) noncurrent_null: Option<VersionName>,
@@ -294,10 +294,10 @@ impl ObjectRow {
 
     /// Returns the object's metadata for the frontends, or `None` for a tombstone or a delete
     /// marker.
-    pub(crate) fn head(&self, key: &Key) -> Option<ObjectRecord> {
+    pub(crate) fn to_record(&self, key: &Key) -> Option<ObjectRecord> {
         let modified = UnixMillis(self.written().millis());
         let version = self.version_state.as_ref().map(VersionState::id);
-        Some(ObjectRecord { version, ..self.object.as_ref()?.head(key, modified) })
+        Some(ObjectRecord { version, ..self.object.as_ref()?.to_record(key, modified) })
     }
 
     /// Works like [`ObjectRow::head`] on an encoded row. The `version` field makes up half of a
@@ -309,7 +309,7 @@ impl ObjectRow {
         let row = Self::decode_partial(stored).map_or_else(|| decode_format(stored), Ok)?;
         let modified = UnixMillis(row.written().millis());
         let version = row.version_state.as_ref().map(VersionState::id);
-        Ok(row.object.map(|object| ObjectRecord { version, ..object.into_head(key, modified) }))
+        Ok(row.object.map(|object| ObjectRecord { version, ..object.into_record(key, modified) }))
     }
 
     /// Decodes only the fields that a listing needs, so corruption in other fields goes undetected.

@@ -49,14 +49,18 @@ fn attempt(operation: u8, progress: AttemptProgress) -> BTreeMap<OperationId, At
 /// equal states.
 fn uploads() -> impl Strategy<Value = UploadRow> {
     (0u8..3, 0u64..12).prop_map(|(node, time)| {
-        let head =
-            || Box::new(StoredObject { size: time, ..live(BodyLocation::Extents(Vec::new())) });
+        let metadata = || {
+            Box::new(StoredObject {
+                size: time,
+                ..stored_object(BodyLocation::Extents(Vec::new()))
+            })
+        };
         let state = match time % 4 {
             0 => UploadState::Open,
             1 => UploadState::Aborted,
-            2 => UploadState::Completing { head: head(), base: None, aborted: time > 6 },
+            2 => UploadState::Completing { metadata: metadata(), base: None, aborted: time > 6 },
             _ => UploadState::Completed {
-                head: head(),
+                metadata: metadata(),
                 modified: UnixMillis(time),
                 outcome_unknown: false,
             },
@@ -113,11 +117,12 @@ fn late_open_state_does_not_reopen_an_aborted_upload() {
 
 #[test]
 fn merge_marks_a_completion_with_a_concurrent_abort() {
-    let head = || Box::new(live(BodyLocation::Extents(Vec::new())));
-    let begun = upload(1, 5, UploadState::Completing { head: head(), base: None, aborted: false });
+    let metadata = || Box::new(stored_object(BodyLocation::Extents(Vec::new())));
+    let started =
+        upload(1, 5, UploadState::Completing { metadata: metadata(), base: None, aborted: false });
     let aborted = upload(2, 9, UploadState::Aborted);
 
-    let merged = begun.clone().merge(aborted).merge(begun);
+    let merged = started.clone().merge(aborted).merge(started);
 
     let UploadKind::Upload { state: UploadState::Completing { aborted, .. }, .. } = merged.kind
     else {
@@ -129,19 +134,19 @@ fn merge_marks_a_completion_with_a_concurrent_abort() {
 #[test]
 fn aborted_upload_retains_conditional_attempts() {
     let open = |time, conditional| UploadRow { conditional, ..upload(1, time, UploadState::Open) };
-    let begun = open(5, attempt(1, AttemptProgress::InProgress))
+    let started = open(5, attempt(1, AttemptProgress::InProgress))
         .merge(open(6, attempt(2, AttemptProgress::InProgress)));
 
     let merged = upload(2, 9, UploadState::Aborted)
         .merge(open(7, attempt(2, AttemptProgress::Failed)))
-        .merge(begun);
+        .merge(started);
 
     assert!(matches!(merged.kind, UploadKind::Upload { state: UploadState::Aborted, .. }));
     let progress: Vec<AttemptProgress> = merged.conditional.into_values().collect();
     assert_eq!(progress, [AttemptProgress::InProgress, AttemptProgress::Failed]);
 }
 
-fn live(body: BodyLocation) -> StoredObject {
+fn stored_object(body: BodyLocation) -> StoredObject {
     StoredObject {
         size: 300_000,
         etag: "9e107d9d372bb6826bd81d3542a419d6-2".into(),
@@ -209,25 +214,25 @@ fn object_with_later_checksum() -> ObjectRow {
         checksums: Vec::new(),
         later_checksums: later(ChecksumKind::Composite),
         parts: vec![PartMetadata::new(1, 300_000, later(ChecksumKind::FullObject))],
-        ..live(BodyLocation::Extents(vec![extent]))
+        ..stored_object(BodyLocation::Extents(vec![extent]))
     };
     ObjectRow { object: Some(summed), ..tombstone(1, 77) }
 }
 
 fn upload_with_later_checksum() -> UploadRow {
     let created_with = Some((ChecksumAlgorithm::XxHash64, ChecksumKind::Composite));
-    let begun = UploadKind::Upload {
+    let started = UploadKind::Upload {
         initiated: UnixMillis(1),
         object: NewObject { checksum: created_with, ..NewObject::default() }.into_stored(),
         state: UploadState::Open,
     };
-    UploadRow { kind: begun, ..upload(2, 78, UploadState::Open) }
+    UploadRow { kind: started, ..upload(2, 78, UploadState::Open) }
 }
 
 /// Returns one encoded record of each kind.
 fn samples() -> Vec<(&'static str, Vec<u8>)> {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_000, code: None };
-    let object = |body| ObjectRow { object: Some(live(body)), ..tombstone(1, 77) };
+    let object = |body| ObjectRow { object: Some(stored_object(body)), ..tombstone(1, 77) };
     let upload_of = |state| upload(2, 78, state);
     let part = UploadKind::Part {
         size: 9,
@@ -239,7 +244,7 @@ fn samples() -> Vec<(&'static str, Vec<u8>)> {
         late_generation: None,
     };
     let completed = UploadState::Completed {
-        head: Box::new(live(BodyLocation::Extents(vec![extent]))),
+        metadata: Box::new(stored_object(BodyLocation::Extents(vec![extent]))),
         modified: UnixMillis(80),
         outcome_unknown: false,
     };
@@ -299,7 +304,7 @@ fn record_encodings_match_their_fixtures() {
 #[test]
 fn partial_decoding_matches_full_decoding() {
     let key = Key::new("key").unwrap();
-    let object = Some(live(BodyLocation::Inline { crc: Crc32c(7), length: 12 }));
+    let object = Some(stored_object(BodyLocation::Inline { crc: Crc32c(7), length: 12 }));
     let at = |millis| HybridTime::from_millis(millis);
     let plain = ObjectRow { object, ..tombstone(1, at(5_000).0) };
     let origin = Some(version(2, at(3_000).0).ballot());
@@ -318,8 +323,8 @@ fn partial_decoding_matches_full_decoding() {
         let stored = encode_format(&row).unwrap();
         let listed = ObjectRow::decode_listing_entry(&stored, key.clone()).unwrap();
 
-        assert_eq!(format!("{listed:?}"), format!("{:?}", row.head(&key)));
-        assert_eq!(listed.map(|head| head.modified.0), modified);
+        assert_eq!(format!("{listed:?}"), format!("{:?}", row.to_record(&key)));
+        assert_eq!(listed.map(|metadata| metadata.modified.0), modified);
         assert!(ObjectRow::decode_listing_entry(&stored[..stored.len() - 1], key.clone()).is_err());
         let with_one_field_fewer = [&stored[..2], &[stored[2] - 1], &stored[3..]].concat();
         assert!(ObjectRow::decode_listing_entry(&with_one_field_fewer, key.clone()).is_err());
@@ -331,7 +336,8 @@ fn partial_decoding_matches_full_decoding() {
 fn encrypted_record_uses_a_format_that_old_releases_reject() {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_016, code: None };
     let body = BodyLocation::Extents(vec![extent]);
-    let encrypted = StoredObject { encryption: Some(Box::new(Encryption::sample())), ..live(body) };
+    let encrypted =
+        StoredObject { encryption: Some(Box::new(Encryption::sample())), ..stored_object(body) };
     let row = ObjectRow { object: Some(encrypted), ..tombstone(1, 77) };
 
     let stored = encode_format(&row).unwrap();

@@ -28,23 +28,25 @@ pub(crate) enum UploadState {
     /// The intended object is recorded. Any request that finds this state finishes the completion.
     #[serde(rename = "c")]
     Completing {
-        head: Box<StoredObject>,
+        #[serde(rename = "head")]
+        metadata: Box<StoredObject>,
         /// The write that was current under the key when this state was recorded. While that write
         /// is still current, the object has not been created.
         base: Option<VersionOrder>,
         /// Whether the upload was also aborted concurrently. If so, no object may be created.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
         aborted: bool,
     },
     /// The object was created. This state is retained so that a retried completion gets the same
     /// response.
     #[serde(rename = "d")]
     Completed {
-        head: Box<StoredObject>,
+        #[serde(rename = "head")]
+        metadata: Box<StoredObject>,
         modified: UnixMillis,
         /// Whether the outcome is unknown, because the key was overwritten before the object's
         /// creation was confirmed.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
         #[serde(rename = "overtaken")]
         outcome_unknown: bool,
     },
@@ -196,8 +198,8 @@ impl Record for UploadRow {
 
     fn revision(&self) -> u32 {
         Encryption::revision_of(match &self.kind {
-            UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
-                head.encryption.as_deref()
+            UploadKind::Upload { state: UploadState::Completing { metadata, .. }, .. } => {
+                metadata.encryption.as_deref()
             }
             UploadKind::Upload { object, .. } => object.encryption.as_deref(),
             UploadKind::Part { .. } | UploadKind::Tombstone => None,

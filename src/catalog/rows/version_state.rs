@@ -27,7 +27,7 @@ impl VersionState {
         let before_versions = Self {
             name: VersionName::FIRST,
             is_null: true,
-            place: VersionLocation::ObjectRecord,
+            location: VersionLocation::ObjectRecord,
             noncurrent_null: None,
             replaced: None,
             has_others: false,
@@ -59,9 +59,9 @@ impl VersionState {
     pub(in crate::catalog) fn is_valid_row(
         &self,
         name: VersionName,
-        retained: &VersionContents,
+        contents: &VersionContents,
     ) -> bool {
-        !retained.is_null || self.null() == Some(name)
+        !contents.is_null || self.null() == Some(name)
     }
 
     /// Returns the state after `entry` becomes current. `retained` is the previous version, if it was
@@ -79,13 +79,13 @@ impl VersionState {
         Self {
             name,
             is_null,
-            place: VersionLocation::ObjectRecord,
+            location: VersionLocation::ObjectRecord,
             // A new `null` version replaces the previous `null` version.
             noncurrent_null: before.and_then(|before| before.null()).filter(|_| !is_null),
             replaced: retained,
             has_others: retained.is_some()
                 || before.is_some_and(|before| {
-                    before.has_others || before.place == VersionLocation::OwnRow
+                    before.has_others || before.location == VersionLocation::OwnRow
                 }),
         }
     }
@@ -95,12 +95,12 @@ impl VersionState {
     pub(in crate::catalog) fn reverted_to(
         self,
         name: VersionName,
-        retained: &VersionContents,
+        contents: &VersionContents,
     ) -> Self {
         Self {
             name,
-            is_null: retained.is_null,
-            place: VersionLocation::OwnRow,
+            is_null: contents.is_null,
+            location: VersionLocation::OwnRow,
             noncurrent_null: self.noncurrent_null.filter(|null| *null != name),
             replaced: None,
             has_others: true,
@@ -113,7 +113,7 @@ impl PendingVersion {
     /// replaces it.
     pub(in crate::catalog) fn must_retain(&self, before: &VersionState) -> bool {
         let replaces = self.versioning == Versioning::Suspended && before.is_null;
-        before.place == VersionLocation::ObjectRecord && !replaces
+        before.location == VersionLocation::ObjectRecord && !replaces
     }
 }
 
@@ -137,12 +137,12 @@ mod tests {
     use proptest::prelude::*;
 
     /// A model of one key: its object record and its version rows, oldest first.
-    struct Key {
-        head: ObjectRow,
+    struct KeyModel {
+        record: ObjectRow,
         rows: BTreeMap<VersionName, VersionContents>,
     }
 
-    impl Key {
+    impl KeyModel {
         fn put(&mut self, versioning: Versioning, salt: u64) {
             let entry = PendingVersion {
                 salt,
@@ -150,31 +150,32 @@ mod tests {
                 previous_order: 0,
                 versioning,
             };
-            let before = VersionState::of(&self.head).filter(|before| entry.must_retain(before));
+            let before = VersionState::of(&self.record).filter(|before| entry.must_retain(before));
             if let Some(before) = &before {
-                let retained = VersionContents::of(&self.head, before, Bytes::new());
+                let retained = VersionContents::of(&self.record, before, Bytes::new());
                 self.rows.insert(before.name, retained);
             }
             let retained = before.map(|before| before.name);
-            self.head.version_state = Some(VersionState::after(Some(&self.head), &entry, retained));
+            self.record.version_state =
+                Some(VersionState::after(Some(&self.record), &entry, retained));
         }
 
         /// Deletes the current version.
         fn pop(&mut self) {
-            let Some(version_state) = VersionState::of(&self.head) else { return };
+            let Some(version_state) = VersionState::of(&self.record) else { return };
             self.rows.remove(&version_state.name);
             let next = self
                 .rows
                 .iter()
                 .rev()
                 .find(|(name, retained)| version_state.is_valid_row(**name, retained));
-            self.head.version_state =
+            self.record.version_state =
                 next.map(|(name, retained)| version_state.reverted_to(*name, retained));
         }
 
         /// Returns the versions that clients see, oldest first.
         fn visible(&self) -> Vec<VersionId> {
-            let Some(version_state) = VersionState::of(&self.head) else { return Vec::new() };
+            let Some(version_state) = VersionState::of(&self.record) else { return Vec::new() };
             let in_rows = self
                 .rows
                 .iter()
@@ -184,7 +185,7 @@ mod tests {
                 false => VersionId::Named(name),
             };
             let mut visible: Vec<_> = in_rows.map(|(name, retained)| id(*name, retained)).collect();
-            if version_state.place == VersionLocation::ObjectRecord {
+            if version_state.location == VersionLocation::ObjectRecord {
                 visible.push(version_state.id());
             }
             visible
@@ -196,8 +197,8 @@ mod tests {
         fn versions_are_retained_and_at_most_one_is_null(
             steps in prop::collection::vec((0_u8..4, any::<u64>()), 0..20),
         ) {
-            let head = ObjectRow::tombstone(BucketId::from_bytes([1; 16]), 1);
-            let mut key = Key { head, rows: BTreeMap::new() };
+            let record = ObjectRow::tombstone(BucketId::from_bytes([1; 16]), 1);
+            let mut key = KeyModel { record, rows: BTreeMap::new() };
             let mut expected: Vec<VersionId> = Vec::new();
             for (step, salt) in steps {
                 match step {
@@ -212,12 +213,12 @@ mod tests {
                     }
                     _ => {
                         key.put(Versioning::Enabled, salt);
-                        expected.extend(VersionState::of(&key.head).map(|version_state| version_state.id()));
+                        expected.extend(VersionState::of(&key.record).map(|version_state| version_state.id()));
                     }
                 }
 
                 prop_assert_eq!(key.visible(), expected.clone());
-                let current = VersionState::of(&key.head).map(|version_state| version_state.id());
+                let current = VersionState::of(&key.record).map(|version_state| version_state.id());
                 prop_assert_eq!(current.as_ref(), expected.last());
             }
         }

@@ -47,8 +47,8 @@ impl Uploads<'_> {
         }
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };
         let row = upload_row(bucket, key, upload);
-        let begun = self.catalog.coordinator.site().now();
-        let (_, served) = self.write_upload(bucket, &row, kind, begun).await?;
+        let started_at = self.catalog.coordinator.site().now();
+        let (_, served) = self.write_upload(bucket, &row, kind, started_at).await?;
         let is_aborted = self.is_aborted(bucket, key, upload).await;
         match is_aborted.map_err(CatalogError::after_durable_step)? {
             true => Ok(served),
@@ -78,7 +78,7 @@ impl Uploads<'_> {
             // The completing gateway marks the upload only after it creates the object, and may
             // crash in between.
             let current = self.current_record(bucket, key).await?;
-            if current.is_some_and(|head| head.upload == Some(upload)) {
+            if current.is_some_and(|record| record.upload == Some(upload)) {
                 return Ok(false);
             }
             if clock.monotonic() >= deadline {

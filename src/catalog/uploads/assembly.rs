@@ -82,7 +82,7 @@ impl Uploads<'_> {
         for part in &chosen {
             extents.extend(self.catalog.extents_of(bucket, &part.body).await?);
         }
-        let live = StoredObject {
+        let metadata = StoredObject {
             size: parts.iter().map(|part| part.size).sum(),
             etag,
             headers: object.headers.clone(),
@@ -100,7 +100,7 @@ impl Uploads<'_> {
         // The data already counts towards quotas as parts of an open upload, so only the object is
         // added.
         self.catalog.reserve_quota(bucket, StorageAmount::one(0)).await?.done();
-        Ok((live, extents))
+        Ok((metadata, extents))
     }
 
     /// Checks the customer key if the request has one. The key is required only if the upload was created with a
@@ -125,15 +125,16 @@ impl Uploads<'_> {
 
 /// Checks that a retried completion lists the same parts as the completed object.
 pub(super) fn check_same_parts(
-    live: &StoredObject,
+    metadata: &StoredObject,
     listed: &[CompletedPart],
 ) -> Result<(), CatalogError> {
-    if listed.len() != live.parts.len() {
+    if listed.len() != metadata.parts.len() {
         return Err(CatalogError::InvalidPart {
             part: listed.last().map_or(0, |part| part.number),
         });
     }
-    let other = listed.iter().zip(&live.parts).find(|(listed, part)| listed.number != part.number);
+    let other =
+        listed.iter().zip(&metadata.parts).find(|(listed, part)| listed.number != part.number);
     other.map_or(Ok(()), |(listed, _)| Err(CatalogError::InvalidPart { part: listed.number }))
 }
 

@@ -85,9 +85,9 @@ impl UploadProperties {
 struct PendingCompletion {
     upload: UploadId,
     attempt: CompletionAttempt,
-    started: UploadProperties,
+    properties: UploadProperties,
     /// The object to create.
-    live: StoredObject,
+    object: StoredObject,
     /// The write that was current under the key at the first step.
     base: Option<VersionOrder>,
     /// The HLC timestamp of the first step.
@@ -112,7 +112,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        read_bucket: CompletionRequest,
+        request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
         let (row, served) = self.read_upload(bucket, key, upload).await?;
         let UploadKind::Upload { initiated, object, state } = row.kind else {
@@ -121,44 +121,44 @@ impl Uploads<'_> {
         if state == UploadState::Open && object.late_generation().is_some() {
             let open =
                 UploadSummary { key: key.clone(), upload, initiated, object: object.clone() };
-            Box::pin(self.encrypt_plaintext_parts(bucket, open, &read_bucket.parts)).await?;
+            Box::pin(self.encrypt_plaintext_parts(bucket, open, &request.parts)).await?;
         }
-        let started = UploadProperties { initiated, object };
+        let properties = UploadProperties { initiated, object };
         match state {
             UploadState::Aborted => Err(CatalogError::NoSuchUpload),
             UploadState::Completed { outcome_unknown: true, .. } => {
                 Err(unknown_outcome_error(upload))
             }
-            UploadState::Completed { head, modified, .. } => {
-                check_same_parts(&head, &read_bucket.parts)?;
-                check_same_checksum(&head.all_checksums(), read_bucket.checksum.as_ref())?;
-                let version = self.catalog.version_of_completion(bucket, key, &head).await?;
+            UploadState::Completed { metadata, modified, .. } => {
+                check_same_parts(&metadata, &request.parts)?;
+                check_same_checksum(&metadata.all_checksums(), request.checksum.as_ref())?;
+                let version = self.catalog.version_of_completion(bucket, key, &metadata).await?;
                 Ok(PutReceipt {
-                    head: ObjectRecord { version, ..head.head(key, modified) },
+                    head: ObjectRecord { version, ..metadata.to_record(key, modified) },
                     served,
                 })
             }
-            UploadState::Completing { head, .. } => {
+            UploadState::Completing { metadata, .. } => {
                 probe::sometimes("a completion is resumed");
-                check_same_parts(&head, &read_bucket.parts)?;
-                check_same_checksum(&head.all_checksums(), read_bucket.checksum.as_ref())?;
+                check_same_parts(&metadata, &request.parts)?;
+                check_same_checksum(&metadata.all_checksums(), request.checksum.as_ref())?;
                 let result = Box::pin(self.continue_completion(bucket, key, upload, None)).await;
                 result.map_err(CatalogError::after_durable_step)
             }
-            UploadState::Open if !read_bucket.condition.is_always() => {
+            UploadState::Open if !request.condition.is_always() => {
                 let attempt_count = row.conditional.len();
                 Box::pin(self.complete_conditionally(
                     bucket,
                     key,
                     upload,
-                    started,
+                    properties,
                     attempt_count,
-                    read_bucket,
+                    request,
                 ))
                 .await
             }
             UploadState::Open => {
-                let row = self.begin_completion(bucket, key, upload, started, &read_bucket).await?;
+                let row = self.begin_completion(bucket, key, upload, properties, &request).await?;
                 let result =
                     Box::pin(self.continue_completion(bucket, key, upload, Some(row))).await;
                 result.map_err(CatalogError::after_durable_step)
@@ -172,18 +172,18 @@ impl Uploads<'_> {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &StoredObject,
+        object: &StoredObject,
     ) -> Result<PutReceipt, CatalogError> {
         let unknown = CatalogError::after_durable_step;
         let current = self.current_record(bucket, key).await.map_err(unknown)?;
-        let own = current.filter(|head| head.upload == live.upload);
+        let own = current.filter(|record| record.upload == object.upload);
         // If the object has since been overwritten or deleted, its creation time is unknown.
         let now = self.catalog.coordinator.site().clock.wall();
-        let modified = own.map_or(now, |head| head.modified);
+        let modified = own.map_or(now, |record| record.modified);
         let served = ServiceLevel { level: bucket.level, degraded: false };
         let version =
-            self.catalog.version_of_completion(bucket, key, live).await.map_err(unknown)?;
-        Ok(PutReceipt { head: ObjectRecord { version, ..live.head(key, modified) }, served })
+            self.catalog.version_of_completion(bucket, key, object).await.map_err(unknown)?;
+        Ok(PutReceipt { head: ObjectRecord { version, ..object.to_record(key, modified) }, served })
     }
 
     /// Marks an upload as completed after its object was created.
@@ -192,16 +192,19 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: UploadProperties,
-        live: StoredObject,
+        properties: UploadProperties,
+        object: StoredObject,
         receipt: &PutReceipt,
     ) -> Result<(), CatalogError> {
-        let (head, modified) = (Box::new(live), receipt.head.modified);
-        let kind =
-            started.with_state(UploadState::Completed { head, modified, outcome_unknown: false });
-        let (row, pending) =
+        let (head, modified) = (Box::new(object), receipt.head.modified);
+        let kind = properties.with_state(UploadState::Completed {
+            metadata: head,
+            modified,
+            outcome_unknown: false,
+        });
+        let (row, started_at) =
             (upload_row(bucket, key, upload), self.catalog.coordinator.site().now());
-        self.write_upload(bucket, &row, kind, pending).await.map(drop)
+        self.write_upload(bucket, &row, kind, started_at).await.map(drop)
     }
 
     /// Performs the first step, which records the intended object in the upload's row.
@@ -210,27 +213,29 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: UploadProperties,
-        read_bucket: &CompletionRequest,
+        properties: UploadProperties,
+        request: &CompletionRequest,
     ) -> Result<UploadRow, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
         // The minimum read grace period is several times this timeout.
         let timeout = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
-            let read = clock.monotonic();
+            let read_at = clock.monotonic();
             // Take the start time before a manifest is stored.
-            let pending = self.catalog.coordinator.site().start_time();
-            let (live, extents) =
-                self.assemble(bucket, key, upload, &started.object, read_bucket).await?;
-            let bytes = extent_write_params(bucket, key, pending);
-            let live = StoredObject { body: self.catalog.place(bytes, extents).await?, ..live };
-            let base = self.current_record_at_quorum(bucket, key).await?.map(|head| head.order);
-            if clock.monotonic().since(read) > timeout {
+            let started_at = self.catalog.coordinator.site().start_time();
+            let (object, extents) =
+                self.assemble(bucket, key, upload, &properties.object, request).await?;
+            let params = extent_write_params(bucket, key, started_at);
+            let object =
+                StoredObject { body: self.catalog.body_location(params, extents).await?, ..object };
+            let base = self.current_record_at_quorum(bucket, key).await?.map(|record| record.order);
+            if clock.monotonic().since(read_at) > timeout {
                 continue;
             }
-            let state = UploadState::Completing { head: Box::new(live), base, aborted: false };
-            let (row, kind) = (upload_row(bucket, key, upload), started.with_state(state));
-            let (written, _) = self.write_upload(bucket, &row, kind, pending).await?;
+            let state =
+                UploadState::Completing { metadata: Box::new(object), base, aborted: false };
+            let (row, kind) = (upload_row(bucket, key, upload), properties.with_state(state));
+            let (written, _) = self.write_upload(bucket, &row, kind, started_at).await?;
             probe::crash_point("completion recorded, object not created");
             return Ok(written);
         }
@@ -265,10 +270,11 @@ impl Uploads<'_> {
             return Err(CatalogError::NoSuchUpload);
         };
         match state {
-            UploadState::Completing { head: live, base, aborted } => {
+            UploadState::Completing { metadata: live, base, aborted } => {
                 let live = *live;
-                let started = UploadProperties { initiated, object };
-                let pending = PendingCompletion { upload, attempt, started, live, base, stamp };
+                let properties = UploadProperties { initiated, object };
+                let pending =
+                    PendingCompletion { upload, attempt, properties, object: live, base, stamp };
                 match aborted {
                     true => self.close_aborted(bucket, key, &read_bucket, pending).await,
                     false => self.create_object(bucket, key, &read_bucket, pending).await,
@@ -277,8 +283,8 @@ impl Uploads<'_> {
             UploadState::Completed { outcome_unknown: true, .. } => {
                 Err(unknown_outcome_error(upload))
             }
-            UploadState::Completed { head, modified, .. } => {
-                Ok(PutReceipt { head: head.head(key, modified), served })
+            UploadState::Completed { metadata, modified, .. } => {
+                Ok(PutReceipt { head: metadata.to_record(key, modified), served })
             }
             UploadState::Open | UploadState::Aborted => Err(CatalogError::NoSuchUpload),
         }
@@ -295,15 +301,15 @@ impl Uploads<'_> {
     ) -> Result<PutReceipt, CatalogError> {
         probe::sometimes("a completion finds that the upload was aborted");
         let current = self.current_record(read_bucket, key).await?;
-        let is_created = current.is_some_and(|head| head.upload == Some(pending.upload))
-            || self.catalog.version_of_completion(bucket, key, &pending.live).await?.is_some();
+        let is_created = current.is_some_and(|record| record.upload == Some(pending.upload))
+            || self.catalog.version_of_completion(bucket, key, &pending.object).await?.is_some();
         if !is_created {
             self.mark_outcome_unknown(bucket, key, &pending).await?;
             return Err(unknown_outcome_error(pending.upload));
         }
-        let receipt = self.receipt_of_existing(bucket, key, &pending.live).await?;
-        let PendingCompletion { upload, started, live, .. } = pending;
-        self.mark_completed(bucket, key, upload, started, live, &receipt).await?;
+        let receipt = self.receipt_of_existing(bucket, key, &pending.object).await?;
+        let PendingCompletion { upload, properties, object, .. } = pending;
+        self.mark_completed(bucket, key, upload, properties, object, &receipt).await?;
         Ok(receipt)
     }
 
@@ -321,38 +327,41 @@ impl Uploads<'_> {
             _ if bucket.level == Level::Strong => {
                 self.create_with_paxos(bucket, key, &pending).await?
             }
-            Some(head)
-                if is_created(bucket, &head, &pending) && !is_planted(Mutation::CompleteAgain) =>
+            Some(record)
+                if is_created(bucket, &record, &pending)
+                    && !is_planted(Mutation::CompleteAgain) =>
             {
-                let modified = if head.upload == Some(pending.upload) {
-                    head.modified
+                let modified = if record.upload == Some(pending.upload) {
+                    record.modified
                 } else {
                     // The object was created, and a later request overwrote or deleted it.
                     self.catalog.coordinator.site().clock.wall()
                 };
-                PutReceipt { head: pending.live.head(key, modified), served }
+                PutReceipt { head: pending.object.to_record(key, modified), served }
             }
-            Some(head) if is_unconfirmed(bucket, &head, &pending) => {
+            Some(record) if is_unconfirmed(bucket, &record, &pending) => {
                 let reason = "the current object record is not yet stored on a quorum of replicas"
                     .to_owned();
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
             }
-            head => {
-                let since = match head {
+            record => {
+                let since = match record {
                     Some(_) => self.catalog.coordinator.site().now(),
                     None => self.start_time_for_absent_key(&pending),
                 };
-                let new =
-                    RecordUpdate { object: Some(pending.live.clone()), ..RecordUpdate::default() };
+                let new = RecordUpdate {
+                    object: Some(pending.object.clone()),
+                    ..RecordUpdate::default()
+                };
                 let result = self.catalog.overwrite_object_row(bucket, key, &new, since).await;
                 self.close_if_too_late(bucket, key, &pending, result).await?
             }
         };
         probe::crash_point("object created, upload not marked");
-        let PendingCompletion { upload, started, live, .. } = pending;
+        let PendingCompletion { upload, properties, object, .. } = pending;
         // Mark the upload before responding. Otherwise an in-flight retry could create the object
         // again and overwrite later writes.
-        self.mark_completed(bucket, key, upload, started, live, &receipt)
+        self.mark_completed(bucket, key, upload, properties, object, &receipt)
             .await
             .map_err(CatalogError::after_durable_step)?;
         Ok(receipt)
@@ -366,20 +375,20 @@ impl Uploads<'_> {
         pending: &PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
         let mut base = pending.base;
-        let site = self.catalog.coordinator.site();
+        let context = self.catalog.coordinator.site();
         let deadline = self.catalog.retry_deadline();
         loop {
             match self.replace_base(bucket, key, pending, base).await {
                 Err(CatalogError::Superseded) => {
-                    return self.receipt_of_existing(bucket, key, &pending.live).await;
+                    return self.receipt_of_existing(bucket, key, &pending.object).await;
                 }
                 // This attempt wrote nothing, so retry.
-                Err(CatalogError::Overtaken) if site.clock.monotonic() < deadline => {
+                Err(CatalogError::Overtaken) if context.clock.monotonic() < deadline => {
                     probe::sometimes("a completion loses a race with another write");
                     self.catalog.back_off().await;
                     continue;
                 }
-                Err(CatalogError::ConditionFailed) if site.clock.monotonic() < deadline => {}
+                Err(CatalogError::ConditionFailed) if context.clock.monotonic() < deadline => {}
                 // The failed condition is internal, so it must not be reported as a failed client
                 // precondition.
                 Err(CatalogError::ConditionFailed) => {
@@ -396,8 +405,9 @@ impl Uploads<'_> {
             }
             probe::sometimes("a completion finds that its base was replaced");
             if pending.attempt == CompletionAttempt::Resumed {
-                if self.catalog.version_of_completion(bucket, key, &pending.live).await?.is_some() {
-                    return self.receipt_of_existing(bucket, key, &pending.live).await;
+                if self.catalog.version_of_completion(bucket, key, &pending.object).await?.is_some()
+                {
+                    return self.receipt_of_existing(bucket, key, &pending.object).await;
                 }
                 self.mark_outcome_unknown(bucket, key, pending).await?;
                 return Err(unknown_outcome_error(pending.upload));
@@ -409,11 +419,11 @@ impl Uploads<'_> {
             // Another request finished the completion and created the object. If `outcome_unknown`
             // were set, that request would have created no object.
             if let UploadKind::Upload {
-                state: UploadState::Completed { head, modified, outcome_unknown: false },
+                state: UploadState::Completed { metadata: head, modified, outcome_unknown: false },
                 ..
             } = row.kind
             {
-                return Ok(PutReceipt { head: head.head(key, modified), served });
+                return Ok(PutReceipt { head: head.to_record(key, modified), served });
             }
             base = current;
         }
@@ -427,17 +437,17 @@ impl Uploads<'_> {
         pending: &PendingCompletion,
         base: Option<VersionOrder>,
     ) -> Result<PutReceipt, CatalogError> {
-        let live = pending.live.clone();
+        let object = pending.object.clone();
         // A versioned bucket retains every write, so the base does not matter there. A resuming
         // request still needs the base, because it knows neither the outcome of the first attempt
         // nor whether versioning was enabled at the time.
         let needs_base = !bucket.is_versioned() || pending.attempt == CompletionAttempt::Resumed;
-        let new = RecordUpdate { object: Some(pending.live.clone()), ..RecordUpdate::default() };
+        let new = RecordUpdate { object: Some(pending.object.clone()), ..RecordUpdate::default() };
         let update = move |current: Option<&ObjectRow>, _: &Bytes| {
             let current_write = current.map(ObjectRow::original_write);
             match is_planted(Mutation::CompleteAgain) {
                 true => Ok(new.clone()),
-                false if is_same_completion(current, &live) => Err(CatalogError::Superseded),
+                false if is_same_completion(current, &object) => Err(CatalogError::Superseded),
                 false if current_write != base && needs_base => Err(CatalogError::ConditionFailed),
                 false => Ok(new.clone()),
             }
@@ -491,11 +501,11 @@ impl Uploads<'_> {
         key: &Key,
         pending: &PendingCompletion,
     ) -> Result<(), CatalogError> {
-        let head = Box::new(pending.live.clone());
+        let metadata = Box::new(pending.object.clone());
         let modified = self.catalog.coordinator.site().clock.wall();
-        let state = UploadState::Completed { head, modified, outcome_unknown: true };
+        let state = UploadState::Completed { metadata, modified, outcome_unknown: true };
         let (row, kind) =
-            (upload_row(bucket, key, pending.upload), pending.started.clone().with_state(state));
+            (upload_row(bucket, key, pending.upload), pending.properties.clone().with_state(state));
         self.write_upload(bucket, &row, kind, self.catalog.coordinator.site().now()).await.map(drop)
     }
 }
@@ -530,26 +540,26 @@ pub(in crate::catalog) fn is_same_completion(
 
 /// Returns whether the current object record shows that the completion has already created its
 /// object.
-fn is_created(bucket: &BucketRecord, head: &CurrentRecord, pending: &PendingCompletion) -> bool {
+fn is_created(bucket: &BucketRecord, record: &CurrentRecord, pending: &PendingCompletion) -> bool {
     if bucket.level.is_sloppy() {
         // The base may have been read from a stale replica, so also compare timestamps.
-        let is_later = Some(head.order) != pending.base && head.stamp > pending.stamp;
-        return head.upload == Some(pending.upload) || is_later;
+        let is_later = Some(record.order) != pending.base && record.stamp > pending.stamp;
+        return record.upload == Some(pending.upload) || is_later;
     }
     // A record on a single replica is not proof, because it could be lost with that replica. A
     // write older than the base has not replaced the base; it only shows that the base was lost.
-    let is_later = Some(head.order) > pending.base;
-    (head.upload == Some(pending.upload) || is_later) && head.held_by == HeldBy::Quorum
+    let is_later = Some(record.order) > pending.base;
+    (record.upload == Some(pending.upload) || is_later) && record.held_by == HeldBy::Quorum
 }
 
 /// Returns whether a resumed completion must wait because a different record is stored on less than
 /// a quorum. In that state the completion can neither report success nor create the object again.
 fn is_unconfirmed(
     bucket: &BucketRecord,
-    head: &CurrentRecord,
+    record: &CurrentRecord,
     pending: &PendingCompletion,
 ) -> bool {
-    let is_other = Some(head.order) != pending.base && head.upload != Some(pending.upload);
-    let is_settled = bucket.level.is_sloppy() || head.held_by == HeldBy::Quorum;
+    let is_other = Some(record.order) != pending.base && record.upload != Some(pending.upload);
+    let is_settled = bucket.level.is_sloppy() || record.held_by == HeldBy::Quorum;
     pending.attempt == CompletionAttempt::Resumed && is_other && !is_settled
 }

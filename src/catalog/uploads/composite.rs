@@ -78,10 +78,11 @@ pub(super) fn combined_checksum(
         }
         ChecksumKind::FullObject => {
             let crc = algorithm.crc().ok_or(CompositeError::NotLinear { algorithm })?;
-            let whole = parts.iter().zip(&sums).fold(checksum(crc, b""), |before, (part, sum)| {
-                checksum_combine(crc, before, number(sum), part.size)
-            });
-            STANDARD.encode(&whole.to_be_bytes()[8 - algorithm.width()..])
+            let combined =
+                parts.iter().zip(&sums).fold(checksum(crc, b""), |before, (part, sum)| {
+                    checksum_combine(crc, before, number(sum), part.size)
+                });
+            STANDARD.encode(&combined.to_be_bytes()[8 - algorithm.width()..])
         }
     };
     Ok(Checksum { algorithm, kind, value })
@@ -148,28 +149,32 @@ mod tests {
 
     #[test]
     fn composite_checksum_covers_the_part_checksums() {
-        let made = |algorithm| {
+        let combine = |algorithm| {
             let parts = parts(algorithm, [&b"a"[..], b"b"]);
             combined_checksum(algorithm, ChecksumKind::Composite, &parts).unwrap()
         };
-        let whole = made(ChecksumAlgorithm::Sha256);
+        let combined = combine(ChecksumAlgorithm::Sha256);
 
-        assert_eq!(whole.value, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2");
-        assert!(matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2"));
-        assert!(matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo="));
-        assert!(!matches_expected(&whole, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-3"));
+        assert_eq!(combined.value, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2");
+        assert!(matches_expected(&combined, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-2"));
+        assert!(matches_expected(&combined, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo="));
+        assert!(!matches_expected(&combined, "5aAf7hTg7VxIcU8iGA8lrYNltT+XefedxKPX6Tlj+Uo=-3"));
         // Computed with Python's hashlib and AWS's awscrt.
-        assert_eq!(made(ChecksumAlgorithm::Md5).value, "luAkuiB0/nfo6WW6Q6cEvg==-2");
-        assert_eq!(made(ChecksumAlgorithm::XxHash128).value, "O/6EKdp3RKrIWxqRlv46xg==-2");
+        assert_eq!(combine(ChecksumAlgorithm::Md5).value, "luAkuiB0/nfo6WW6Q6cEvg==-2");
+        assert_eq!(combine(ChecksumAlgorithm::XxHash128).value, "O/6EKdp3RKrIWxqRlv46xg==-2");
     }
 
     #[test]
     fn combining_fails_for_full_object_hashes_and_missing_checksums() {
         for algorithm in ChecksumAlgorithm::ALL {
             let parts = parts(algorithm, [&b"a"[..]]);
-            let whole = combined_checksum(algorithm, ChecksumKind::FullObject, &parts);
+            let combined = combined_checksum(algorithm, ChecksumKind::FullObject, &parts);
 
-            assert_eq!(whole.is_ok(), algorithm.allows(ChecksumKind::FullObject), "{algorithm:?}");
+            assert_eq!(
+                combined.is_ok(),
+                algorithm.allows(ChecksumKind::FullObject),
+                "{algorithm:?}"
+            );
         }
         let parts = parts(ChecksumAlgorithm::Sha1, [&b"a"[..]]);
         let other = combined_checksum(ChecksumAlgorithm::Crc32, ChecksumKind::Composite, &parts);
@@ -182,9 +187,9 @@ mod tests {
             for algorithm in CRCS {
                 let parts = parts(algorithm, bodies.iter().map(Vec::as_slice));
 
-                let whole = combined_checksum(algorithm, ChecksumKind::FullObject, &parts).unwrap();
+                let combined = combined_checksum(algorithm, ChecksumKind::FullObject, &parts).unwrap();
 
-                prop_assert_eq!(&whole.value, &sum(algorithm, &bodies.concat()).value);
+                prop_assert_eq!(&combined.value, &sum(algorithm, &bodies.concat()).value);
             }
         }
     }

@@ -49,7 +49,7 @@ const ATTEMPTS_MAX: usize = 256;
 /// The object to create and its precondition.
 struct ConditionalObject<'a> {
     upload: UploadId,
-    live: &'a StoredObject,
+    object: &'a StoredObject,
     condition: WriteCondition,
     /// The start time of the completion.
     started_at: HybridTime,
@@ -73,7 +73,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        started: UploadProperties,
+        properties: UploadProperties,
         attempt_count: usize,
         request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
@@ -96,25 +96,27 @@ impl Uploads<'_> {
                 checked => checked.map(|()| None)?,
             };
         let started_at = self.catalog.coordinator.site().now();
-        let (live, extents) = self.assemble(bucket, key, upload, &started.object, &request).await?;
+        let (object, extents) =
+            self.assemble(bucket, key, upload, &properties.object, &request).await?;
         if let Some(rejection) = rejection
-            && self.catalog.version_of_completion(bucket, key, &live).await?.is_none()
+            && self.catalog.version_of_completion(bucket, key, &object).await?.is_none()
         {
             return Err(rejection);
         }
-        let bytes = extent_write_params(bucket, key, started_at);
-        let live = StoredObject { body: self.catalog.place(bytes, extents).await?, ..live };
+        let params = extent_write_params(bucket, key, started_at);
+        let object =
+            StoredObject { body: self.catalog.body_location(params, extents).await?, ..object };
         let operation = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
         let row = upload_row(bucket, key, upload);
-        let open = started.clone().with_state(UploadState::Open);
+        let open = properties.clone().with_state(UploadState::Open);
         let attempt = AttemptRecord { row, upload: open, operation, started_at };
         let target =
-            ConditionalObject { upload, live: &live, condition: request.condition, started_at };
+            ConditionalObject { upload, object: &object, condition: request.condition, started_at };
         let receipt = self.create_with_attempt(bucket, key, target, attempt).await?;
         probe::crash_point("object created conditionally, upload not marked");
         // Mark the upload before responding. Otherwise an in-flight retry could create the object
         // again.
-        self.mark_completed(bucket, key, upload, started, live, &receipt)
+        self.mark_completed(bucket, key, upload, properties, object, &receipt)
             .await
             .map_err(CatalogError::after_durable_step)?;
         Ok(receipt)
@@ -156,14 +158,14 @@ impl Uploads<'_> {
         attempt: &AttemptRecord,
         progress: AttemptProgress,
     ) -> Result<(), CatalogError> {
-        let update = |bucket: &BucketRecord| UploadRow {
+        let build = |bucket: &BucketRecord| UploadRow {
             conditional: BTreeMap::from([(attempt.operation, progress)]),
             ..UploadRow::new(bucket, attempt.upload.clone())
         };
         // Use the completion's start time, so that this write cannot resurrect an upload that was
         // deleted and purged.
         self.catalog
-            .write_current(bucket, &attempt.row, update, &Bytes::new(), attempt.started_at)
+            .write_current(bucket, &attempt.row, build, &Bytes::new(), attempt.started_at)
             .await
             .map(drop)
     }
@@ -174,7 +176,7 @@ impl Uploads<'_> {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        ConditionalObject { upload, live, condition, started_at }: ConditionalObject<'_>,
+        ConditionalObject { upload, object, condition, started_at }: ConditionalObject<'_>,
     ) -> Result<PutReceipt, CatalogError> {
         let site = self.catalog.coordinator.site();
         let deadline = self.catalog.retry_deadline();
@@ -189,13 +191,13 @@ impl Uploads<'_> {
             let registered_at = upload_record.version.stamp.time;
             match upload_record.kind {
                 UploadKind::Upload {
-                    state: UploadState::Completed { head, outcome_unknown: overtaken, .. },
+                    state: UploadState::Completed { metadata: head, outcome_unknown: unknown, .. },
                     ..
                 } => {
-                    return match overtaken {
+                    return match unknown {
                         true => Err(unknown_outcome_error(upload)),
-                        false if head.is_same_completion(live) => {
-                            self.receipt_of_existing(bucket, key, live).await
+                        false if head.is_same_completion(object) => {
+                            self.receipt_of_existing(bucket, key, object).await
                         }
                         false => Err(CatalogError::NoSuchUpload),
                     };
@@ -210,21 +212,21 @@ impl Uploads<'_> {
                 | UploadKind::Tombstone => return Err(CatalogError::NoSuchUpload),
                 UploadKind::Upload { .. } => {}
             }
-            if !is_same_completion(current.as_ref(), live)
+            if !is_same_completion(current.as_ref(), object)
                 && let Err(rejection) = condition.evaluate(current.as_ref())
             {
-                return match self.catalog.version_of_completion(bucket, key, live).await? {
-                    Some(_) => self.receipt_of_existing(bucket, key, live).await,
+                return match self.catalog.version_of_completion(bucket, key, object).await? {
+                    Some(_) => self.receipt_of_existing(bucket, key, object).await,
                     None => Err(rejection),
                 };
             }
             let seen = current.as_ref().map(ObjectRow::original_write);
             // In a versioned bucket, an object created earlier is found among the versions.
             let may_differ = bucket.is_versioned();
-            let new = RecordUpdate { object: Some(live.clone()), ..RecordUpdate::default() };
-            let (live_again, condition) = (live.clone(), condition.clone());
+            let new = RecordUpdate { object: Some(object.clone()), ..RecordUpdate::default() };
+            let (own_object, condition) = (object.clone(), condition.clone());
             let update = move |current: Option<&ObjectRow>, _: &Bytes| {
-                if is_same_completion(current, &live_again) {
+                if is_same_completion(current, &own_object) {
                     return Err(CatalogError::Superseded);
                 }
                 condition.evaluate(current)?;
@@ -237,7 +239,7 @@ impl Uploads<'_> {
             let since = started_at.max(earliest_version_time(upload)).max(registered_at);
             match self.catalog.update_object(bucket, key, Arc::new(update), since).await {
                 Err(CatalogError::Superseded) => {
-                    return self.receipt_of_existing(bucket, key, live).await;
+                    return self.receipt_of_existing(bucket, key, object).await;
                 }
                 // The current object has changed, so evaluate the condition again.
                 Err(CatalogError::ConditionFailed | CatalogError::Overtaken)

@@ -55,7 +55,7 @@ impl Uploads<'_> {
     ) -> Result<Option<CurrentRecord>, CatalogError> {
         let mut current = self.current_record(bucket, key).await?;
         for _ in 0..REREADS_MAX {
-            let is_settled = |head: &CurrentRecord| head.held_by == HeldBy::Quorum;
+            let is_settled = |record: &CurrentRecord| record.held_by == HeldBy::Quorum;
             if bucket.level.is_sloppy() || current.as_ref().is_none_or(is_settled) {
                 break;
             }

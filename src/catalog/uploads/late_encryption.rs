@@ -78,7 +78,7 @@ impl Uploads<'_> {
         if bucket.level.is_sloppy() {
             // An older node could complete the upload from a stale row, and serve the encrypted bytes as they are.
             self.catalog
-                .directory
+                .registry
                 .require_upgraded_members("copying an encrypted part into an unencrypted upload")?;
         }
         let seed = match object.late_key {
@@ -86,15 +86,15 @@ impl Uploads<'_> {
             // An older release created the upload.
             _ => Salt::new(*upload.as_bytes()),
         };
-        let master_key = self.catalog.directory.usual_key().await?;
+        let master_key = self.catalog.registry.usual_key().await?;
         let encryption =
             Some(Box::new(self.catalog.derive_encryption(bucket, &key, &master_key, seed)?));
         let late_key = Some(LateKey::Derived(master_key.generation));
         let object = NewObject { encryption, late_key, ..object };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
-        let (row, begun) =
+        let (row, started_at) =
             (upload_row(bucket, &key, upload), self.catalog.coordinator.site().now());
-        let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
+        let (written, _) = self.write_upload(bucket, &row, kind, started_at).await?;
         let open = written.summary(&key, upload).ok_or(CatalogError::NoSuchUpload)?;
         if open.object.encryption.is_some() { Ok(open) } else { Err(retry_error(upload)) }
     }

@@ -163,8 +163,8 @@ mod tests {
         ExpectedChecksum { sum: Some((algorithm, value.to_owned())), kind: None }
     }
 
-    fn describe(made: Result<Option<Checksum>, CatalogError>) -> String {
-        match made {
+    fn describe(result: Result<Option<Checksum>, CatalogError>) -> String {
+        match result {
             Ok(None) => "no checksum".to_owned(),
             Ok(Some(sum)) => sum.value,
             Err(CatalogError::ChecksumMismatch { .. }) => "mismatch".to_owned(),

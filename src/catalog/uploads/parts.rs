@@ -97,23 +97,23 @@ impl Uploads<'_> {
         key: Key,
         object: NewObject,
     ) -> Result<(UploadId, ServiceLevel), CatalogError> {
-        let site = self.catalog.coordinator.site();
-        let initiated = site.clock.wall();
+        let context = self.catalog.coordinator.site();
+        let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
         // creation time. The time is checked against peers, because no version completed from the
         // upload may appear older than the ID.
-        let mut id = site.entropy.next_id();
-        id[..6].copy_from_slice(&site.time_of_day().0.to_be_bytes()[2..]);
+        let mut id = context.entropy.next_id();
+        id[..6].copy_from_slice(&context.time_of_day().0.to_be_bytes()[2..]);
         let upload = UploadId::from_bytes(id);
         let class = object.class.unwrap_or(bucket.settings.class);
         // Reject an unusable storage class before the client sends any part.
         self.catalog.code_of(class, bucket)?;
-        let seed = || LateKey::Seed(Salt::new(site.entropy.next_id()));
+        let seed = || LateKey::Seed(Salt::new(context.entropy.next_id()));
         let late_key = object.encryption.is_none().then(seed);
         let object = NewObject { class: Some(class), late_key, ..object.into_stored() };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
         let row = upload_row(bucket, &key, upload);
-        let (_, served) = self.write_upload(bucket, &row, kind, site.now()).await?;
+        let (_, served) = self.write_upload(bucket, &row, kind, context.now()).await?;
         Ok((upload, served))
     }
 
@@ -235,10 +235,10 @@ impl Uploads<'_> {
         // Parts of any size are stored as standalone extents, so that a completion only has to
         // reference them.
         let class = open.object.class.unwrap_or_default();
-        let bytes =
+        let params =
             self.catalog.extent_write_params_for_class(class, bucket, &open.key, started_at)?;
         let encryption = open.object.encryption.clone();
-        let body = self.catalog.stream_body(bytes, Vec::new(), body, encryption).await?;
+        let body = self.catalog.stream_body(params, Vec::new(), body, encryption).await?;
         Ok(UncommittedPart { body, started_at })
     }
 
@@ -257,7 +257,7 @@ impl Uploads<'_> {
             etag: stored.etag,
             checksums,
             later_checksums,
-            body: stored.place,
+            body: stored.body_location,
             salt: stored.encryption.as_deref().and_then(Encryption::salt),
             late_generation: open.object.late_generation(),
         };
@@ -267,7 +267,7 @@ impl Uploads<'_> {
         // upload.
         self.get(bucket, key, upload).await.map_err(CatalogError::after_durable_step)?;
         let summary = record.part(part).ok_or(CatalogError::NoSuchUpload)?;
-        let head = ObjectRecord {
+        let metadata = ObjectRecord {
             key: key.clone(),
             version: None,
             size: summary.size,
@@ -281,7 +281,7 @@ impl Uploads<'_> {
             class: open.object.class.unwrap_or_default(),
             encryption: stored.encryption,
         };
-        Ok(PutReceipt { head, served })
+        Ok(PutReceipt { head: metadata, served })
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.

@@ -29,11 +29,11 @@ impl KvStore<'_> {
         key: &Key,
         value: Bytes,
     ) -> Result<KvValue, CatalogError> {
-        if !self.directory.encrypts_all() {
+        if !self.registry.encrypts_all() {
             return Ok(KvValue::new(value));
         }
         require_encryption_support(self.coordinator)?;
-        let NamedKey { generation, secret, .. } = self.directory.usual_key().await?;
+        let NamedKey { generation, secret, .. } = self.registry.usual_key().await?;
         let salt = Salt::new(self.coordinator.site().entropy.next_id());
         let wrapped = secret.wrap(&value, &associated_data(bucket, key), salt)?;
         Ok(KvValue::encrypted(wrapped.into(), generation))
@@ -54,7 +54,7 @@ impl KvStore<'_> {
             || CatalogError::Internal { reason: "the value was read without its data".into() };
         let bytes = value.bytes.as_ref().ok_or_else(missing_data)?;
         let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
-        let secret = cluster_key(self.directory, &KeyName::usual(), generation)?;
+        let secret = cluster_key(self.registry, &KeyName::usual(), generation)?;
         let plaintext = secret.unwrap(bytes, &associated_data(bucket, key));
         let plaintext = Bytes::from(plaintext.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
         Ok((Crc32c::of(&plaintext), plaintext))
@@ -69,9 +69,9 @@ impl KvStore<'_> {
         value: &mut KvValue,
     ) -> Result<bool, CatalogError> {
         let (Some(old), Some(bytes)) = (value.generation, &value.bytes) else { return Ok(false) };
-        let newest = self.directory.newest_key(&KeyName::usual());
+        let newest = self.registry.newest_key(&KeyName::usual());
         let Some(newest) = newest.filter(|newest| newest.generation > old) else {
-            return cluster_key(self.directory, &KeyName::usual(), old).map(|_| false);
+            return cluster_key(self.registry, &KeyName::usual(), old).map(|_| false);
         };
         let (_, plaintext) = self.decrypt_value(bucket, key, value)?;
         let wrapped = newest.secret.wrap(

@@ -8,7 +8,7 @@ use crate::replication::Coordinator;
 #[derive(Clone, Copy)]
 pub struct KvStore<'a> {
     pub(super) coordinator: &'a Coordinator,
-    pub(super) directory: &'a Registry,
+    pub(super) registry: &'a Registry,
     pub(super) bodies: &'a BodyLimiter,
 }
 
@@ -16,6 +16,6 @@ impl Catalog {
     /// Returns the entry point to the key-value store.
     #[must_use]
     pub fn kv(&self) -> KvStore<'_> {
-        KvStore { coordinator: &self.coordinator, directory: &self.directory, bodies: &self.bodies }
+        KvStore { coordinator: &self.coordinator, registry: &self.registry, bodies: &self.bodies }
     }
 }

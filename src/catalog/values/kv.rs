@@ -208,8 +208,9 @@ impl<'a> KvStore<'a> {
             return self.read_register(bucket, key).await;
         }
         let row = kv_row(bucket, key);
-        let copies = ReplicationParams { n: usize::from(bucket.n), level };
-        let read = read_row::<KvRow>(self.coordinator, &row, copies, ReadDetail::Record).await?;
+        let replication = ReplicationParams { n: usize::from(bucket.n), level };
+        let read =
+            read_row::<KvRow>(self.coordinator, &row, replication, ReadDetail::Record).await?;
         let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
         for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
             match value {
@@ -266,11 +267,11 @@ impl<'a> KvStore<'a> {
             KvBase::Seen(context) => context,
             KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
             KvBase::Anything => {
-                let copies = ReplicationParams { n: usize::from(bucket.n), level };
+                let replication = ReplicationParams { n: usize::from(bucket.n), level };
                 let found = read_row::<KvRow>(
                     self.coordinator,
                     &kv_row(bucket, key),
-                    copies,
+                    replication,
                     ReadDetail::Record,
                 )
                 .await?;
@@ -421,7 +422,7 @@ mod tests {
     /// A replica that receives rows whose versions another replica assigned.
     struct TestReplica {
         replica: Arc<Replica>,
-        standings: Arc<LocalStatus>,
+        status: Arc<LocalStatus>,
         row: RowKey,
         _directory: tempfile::TempDir,
     }
@@ -434,27 +435,28 @@ mod tests {
             let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
             let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
             let environment = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
-            let site = NodeContext::new(
+            let context = NodeContext::new(
                 NodeId::from_bytes([2; 16]),
                 1,
                 HybridTime::default(),
                 environment,
             );
             let layout = LayoutHolder::open(Arc::clone(rows.meta())).unwrap();
-            let standings =
-                LocalStatus::open(&rows, &site, DataDirectoryState::Whole, &layout).await.unwrap();
+            let status = LocalStatus::open(&rows, &context, DataDirectoryState::Whole, &layout)
+                .await
+                .unwrap();
             let replica = Replica::new(ReplicaParts {
                 rows,
                 tables: Catalog::tables(),
-                site,
-                guards: vec![Arc::clone(&standings) as Arc<dyn Guard>],
+                site: context,
+                guards: vec![Arc::clone(&status) as Arc<dyn Guard>],
                 companions: BTreeMap::new(),
                 watchers: BTreeMap::new(),
-                standings: Arc::clone(&standings),
+                standings: Arc::clone(&status),
             });
             let routing = Bytes::from_static(&[7; 18]);
             let row = RowKey { table: TableId::Kv, routing, sort: Bytes::from_static(b"key") };
-            Self { replica, standings, row, _directory: directory }
+            Self { replica, status, row, _directory: directory }
         }
 
         async fn receive(
@@ -499,7 +501,7 @@ mod tests {
     #[tokio::test]
     async fn write_from_a_stale_replica_does_not_resurrect_purged_values() {
         let node = TestReplica::new().await;
-        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
         let purged = written(10, None, "deleted and purged since");
 
         node.receive(CLIENT, &written(100, Some(&purged), "new")).await.unwrap();
@@ -512,7 +514,7 @@ mod tests {
         let node = TestReplica::new().await;
         let old = written(10, None, "old");
         node.receive(WritePurpose::Repair, &old).await.unwrap();
-        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
 
         node.receive(CLIENT, &written(100, Some(&old), "new")).await.unwrap();
 
@@ -524,7 +526,7 @@ mod tests {
         let node = TestReplica::new().await;
         let old = written(10, None, "old");
         node.receive(WritePurpose::Repair, &old).await.unwrap();
-        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
         node.corrupt_value().await;
 
         let read_values = node.read_values().await;
@@ -538,7 +540,7 @@ mod tests {
     #[tokio::test]
     async fn repair_of_a_corrupt_row_rejects_purged_values() {
         let node = TestReplica::new().await;
-        node.standings.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
+        node.status.floors.raise_purged(PARTITION, WATERMARK).await.unwrap();
         let rewritten = written(100, None, "anew");
         node.receive(WritePurpose::Repair, &rewritten).await.unwrap();
         node.corrupt_value().await;

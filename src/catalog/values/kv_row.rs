@@ -201,15 +201,15 @@ impl KvRow {
     /// generation.
     fn adopt_rewrapped(&mut self, other: &Self) {
         for (theirs, value) in other.values().filter(|(_, value)| value.generation.is_some()) {
-            let place = self.siblings.binary_search_by_key(&theirs.dot, |sibling| sibling.dot);
-            let mine = place.ok().and_then(|place| self.siblings.get_mut(place)?.value.as_mut());
+            let index = self.siblings.binary_search_by_key(&theirs.dot, |sibling| sibling.dot);
+            let mine = index.ok().and_then(|index| self.siblings.get_mut(index)?.value.as_mut());
             if let Some(mine) = mine.filter(|mine| mine.generation < value.generation) {
                 *mine = value.clone();
             }
         }
     }
 
-    fn set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
+    fn sibling_set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
         let values = self
             .siblings
             .iter()
@@ -217,10 +217,10 @@ impl KvRow {
         Siblings::new(values, self.version.seen.clone())
     }
 
-    /// Returns this row with the siblings and version vector of `set`, and the remaining fields of
+    /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining fields of
     /// `version`.
-    fn with_set(self, set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
-        let (values, seen) = set.into_parts();
+    fn with_set(self, sibling_set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
+        let (values, seen) = sibling_set.into_parts();
         let siblings = values
             .into_iter()
             .map(|(dot, (stamp, value))| KvSibling { dot, stamp, value })
@@ -244,39 +244,39 @@ impl Record for KvRow {
 
     fn merge(mut self, other: Self) -> Self {
         self.adopt_rewrapped(&other);
-        let mut set = self.set().merge(other.set());
-        if set.len() > self.siblings.len().max(other.siblings.len()) {
+        let mut sibling_set = self.sibling_set().merge(other.sibling_set());
+        if sibling_set.len() > self.siblings.len().max(other.siblings.len()) {
             probe::sometimes("a merge combines concurrent values");
         }
         if is_planted(Mutation::DropSiblings) {
-            let (values, seen) = set.into_parts();
-            set = Siblings::new(values.into_iter().take(1), seen);
+            let (values, seen) = sibling_set.into_parts();
+            sibling_set = Siblings::new(values.into_iter().take(1), seen);
         }
         let bucket_epoch = self.bucket_epoch.max(other.bucket_epoch);
         let greater = if self.version.order() >= other.version.order() { self } else { other };
         let version = greater.version.clone();
-        Self { bucket_epoch, ..greater.with_set(set, version) }
+        Self { bucket_epoch, ..greater.with_set(sibling_set, version) }
     }
 
     fn minted(
         self,
         current: Option<&Self>,
-        mint: &mut dyn FnMut(Option<&Version>) -> Version,
+        assign_version: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
         let context = &self.version;
         // The new timestamp must exceed the client's context, even if this replica has not seen
-        // those writes. The vector passed to `mint` is the replica's own, because it determines the
+        // those writes. The vector passed to `assign_version` is the replica's own, because it determines the
         // actor of the new dot.
         let mut base = current.map_or_else(Version::unminted, |current| current.version.clone());
         base.stamp.time = base.stamp.time.max(context.stamp.time);
         let unseen = current.is_none() && context.stamp.time == HybridTime::default();
-        let version = mint((!unseen).then_some(&base));
-        let mut set = current.map(Self::set).unwrap_or_default();
+        let version = assign_version((!unseen).then_some(&base));
+        let mut sibling_set = current.map(Self::sibling_set).unwrap_or_default();
         for sibling in &self.siblings {
-            set.write(&context.seen, version.dot, (version.stamp, sibling.value.clone()));
+            sibling_set.write(&context.seen, version.dot, (version.stamp, sibling.value.clone()));
         }
         let bucket_epoch = current.map_or(0, |current| current.bucket_epoch).max(self.bucket_epoch);
-        Self { bucket_epoch, ..self.with_set(set, version) }
+        Self { bucket_epoch, ..self.with_set(sibling_set, version) }
     }
 
     fn refusal(&self, current: Option<&Self>) -> Option<String> {

@@ -81,7 +81,7 @@ impl KvStore<'_> {
         match self.commit_register(bucket, key, base.clone(), value.clone()).await {
             Err(CatalogError::BucketChanging) => {
                 probe::sometimes("a register write finds that the bucket changed");
-                let fresh = self.directory.refresh_bucket(bucket).await?;
+                let fresh = self.registry.refresh_bucket(bucket).await?;
                 self.commit_register(&fresh, key, base, value).await
             }
             written => written,
@@ -103,10 +103,10 @@ impl KvStore<'_> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
         let (era, started_at) = (era_of(bucket.epoch), self.coordinator.site().now());
         let (record, served) = if base == KvBase::Anything {
-            let wanted = OperationKind::Write(encode_format(&new)?.into(), Bytes::new());
+            let kind = OperationKind::Write(encode_format(&new)?.into(), Bytes::new());
             let tombstone = encode_format(&empty)?.into();
-            let question = PaxosOperation { n, era, begun: started_at, wanted, tombstone };
-            let resolved = self.coordinator.resolve(&row, question).await;
+            let operation = PaxosOperation { n, era, begun: started_at, wanted: kind, tombstone };
+            let resolved = self.coordinator.resolve(&row, operation).await;
             match resolved.map_err(slow_down_if_preempted)? {
                 PaxosReceipt { resolution: Resolution::Written(record), served } => {
                     (record, served)

@@ -25,7 +25,7 @@ use super::rows::{VersionUpdate, version_row};
 
 /// The current version as it was read, which is about to move to its own row.
 struct OutgoingVersion<'a> {
-    head: &'a ObjectRow,
+    record: &'a ObjectRow,
     version_state: &'a VersionState,
     /// The inline data of the object record.
     inline: Bytes,
@@ -49,17 +49,17 @@ impl Catalog {
         let _key_guard = self.lock_key(bucket, key, deadline).await?;
         let salt = self.coordinator.site().entropy.next_u64();
         let mut bucket = bucket.clone();
-        let mut entry =
+        let mut pending =
             PendingVersion { salt, started_at, previous_order: 0, versioning: bucket.versioning };
         loop {
-            entry.versioning = bucket.versioning;
-            match self.try_to_add(&bucket, key, &update, &mut entry).await {
+            pending.versioning = bucket.versioning;
+            match self.try_to_add(&bucket, key, &update, &mut pending).await {
                 Err(CatalogError::Overtaken) if clock.monotonic() < deadline => {
                     probe::sometimes("a new version loses a race with another");
                     self.back_off().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
-                    bucket = self.directory.refresh_bucket(&bucket).await?;
+                    bucket = self.registry.refresh_bucket(&bucket).await?;
                 }
                 added => return added,
             }
@@ -78,8 +78,8 @@ impl Catalog {
         deadline: Monotonic,
     ) -> Result<OwnedMutexGuard<()>, CatalogError> {
         let (row, clock) = (object_row(bucket, key), &*self.coordinator.site().clock);
-        let lock_key = self.key_locks.wait_until(&row, clock, deadline).await;
-        lock_key.ok_or_else(|| CatalogError::SlowDown {
+        let guard = self.key_locks.wait_until(&row, clock, deadline).await;
+        guard.ok_or_else(|| CatalogError::SlowDown {
             reason: "timed out waiting for other requests on the same key".to_owned(),
         })
     }
@@ -89,7 +89,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         update: &Arc<UpdateRecordFn>,
-        entry: &mut PendingVersion,
+        pending: &mut PendingVersion,
     ) -> Result<PutReceipt, CatalogError> {
         let row = object_row(bucket, key);
         let RowRead { row: current, inline, .. } = self
@@ -98,24 +98,24 @@ impl Catalog {
         let before = current.as_ref().and_then(VersionState::of);
         // Run the update function early, so that a write that would fail stores nothing.
         let new = update(current.as_ref(), &inline)?;
-        if let Some(live) = &new.object
-            && let Some(upload) = live.upload
-            && (self.exists_as_noncurrent(bucket, key, live, before.as_ref()).await?
+        if let Some(object) = &new.object
+            && let Some(upload) = object.upload
+            && (self.exists_as_noncurrent(bucket, key, object, before.as_ref()).await?
                 // A gateway marks the upload before it permanently deletes the upload's version.
-                || self.is_marked_completed(bucket, key, upload, live).await?)
+                || self.is_marked_completed(bucket, key, upload, object).await?)
         {
             return Err(CatalogError::Superseded);
         }
         let mut retained = None;
-        if let (Some(head), Some(version_state)) = (&current, &before)
-            && entry.must_retain(version_state)
+        if let (Some(record), Some(version_state)) = (&current, &before)
+            && pending.must_retain(version_state)
         {
-            let outgoing = OutgoingVersion { head, version_state, inline };
-            retained = self.store_version_row(bucket, key, outgoing, entry.started_at).await?;
+            let outgoing = OutgoingVersion { record, version_state, inline };
+            retained = self.store_version_row(bucket, key, outgoing, pending.started_at).await?;
             probe::crash_point("version stored, object record not replaced");
         }
-        let version_state = VersionState::after(current.as_ref(), entry, retained);
-        entry.previous_order = version_state.name.order;
+        let version_state = VersionState::after(current.as_ref(), pending, retained);
+        pending.previous_order = version_state.name.order;
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);
         // Use the local clock, not the time checked against peers. A single peer with a slow clock
@@ -131,9 +131,9 @@ impl Catalog {
             if has_changed && !is_planted(Mutation::SwapUnstored) {
                 return Err(CatalogError::Overtaken);
             }
-            Ok(RecordUpdate { lineup: Some(version_state), ..new })
+            Ok(RecordUpdate { version_state: Some(version_state), ..new })
         };
-        self.update_object_row(bucket, key, Arc::new(successor), entry.started_at).await
+        self.update_object_row(bucket, key, Arc::new(successor), pending.started_at).await
     }
 
     /// Copies the current version to its own row, unless that copy already exists. Returns the
@@ -142,11 +142,11 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        OutgoingVersion { head, version_state, inline }: OutgoingVersion<'_>,
+        OutgoingVersion { record, version_state, inline }: OutgoingVersion<'_>,
         started_at: HybridTime,
     ) -> Result<Option<VersionName>, CatalogError> {
-        let source = head.version.first_order();
-        let retained = Some(VersionContents::of(head, version_state, inline));
+        let source = record.version.first_order();
+        let retained = Some(VersionContents::of(record, version_state, inline));
         let update = move |row: Option<&VersionRow>| match row {
             Some(row) if row.source == source && row.stored.is_none() => {
                 Err(CatalogError::NoSuchVersion)
@@ -165,13 +165,13 @@ impl Catalog {
         }
     }
 
-    /// Returns whether the upload is marked as completed with the same parts as `live`.
+    /// Returns whether the upload is marked as completed with the same parts as `object`.
     async fn is_marked_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        live: &StoredObject,
+        object: &StoredObject,
     ) -> Result<bool, CatalogError> {
         let row = upload_row(bucket, key, upload);
         let row = self
@@ -182,8 +182,8 @@ impl Catalog {
             return Err(CatalogError::NoSuchUpload);
         };
         match state {
-            UploadState::Completed { head, outcome_unknown: false, .. } => {
-                match head.is_same_completion(live) {
+            UploadState::Completed { metadata: record, outcome_unknown: false, .. } => {
+                match record.is_same_completion(object) {
                     true => Ok(true),
                     // The upload was completed with different parts, and that completion may have been
                     // acknowledged.
@@ -199,13 +199,13 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &StoredObject,
+        object: &StoredObject,
         version_state: Option<&VersionState>,
     ) -> Result<bool, CatalogError> {
         let Some(version_state) = version_state.filter(|version_state| version_state.has_others)
         else {
             return Ok(false);
         };
-        Ok(self.version_row_of_completion(bucket, key, live, version_state).await?.is_some())
+        Ok(self.version_row_of_completion(bucket, key, object, version_state).await?.is_some())
     }
 }

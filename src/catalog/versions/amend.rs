@@ -55,7 +55,7 @@ impl Catalog {
                     self.back_off().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
-                    bucket = self.directory.refresh_bucket(&bucket).await?;
+                    bucket = self.registry.refresh_bucket(&bucket).await?;
                 }
                 changed => return changed.map_err(CatalogError::without_condition),
             }
@@ -93,16 +93,16 @@ impl Catalog {
         let current = self.read_object_row(bucket, key).await?.row;
         let version_state =
             current.as_ref().and_then(VersionState::of).ok_or(CatalogError::Overtaken)?;
-        let head = found.head(key);
-        let name = match head.version {
+        let record = found.to_record(key);
+        let name = match record.version {
             Some(id) => version_state.resolve(id).ok_or(CatalogError::Overtaken)?,
             None => version_state.name,
         };
-        if name == version_state.name && version_state.place == VersionLocation::ObjectRecord {
+        if name == version_state.name && version_state.location == VersionLocation::ObjectRecord {
             return self.amend_object_row(bucket, key, name, (change, started_at)).await;
         }
         self.amend_version_row(bucket, key, name, (change, started_at)).await?;
-        Ok(PutReceipt { head, served: found.served })
+        Ok(PutReceipt { head: record, served: found.served })
     }
 
     async fn amend_object_row(
@@ -118,7 +118,7 @@ impl Catalog {
             let version_state =
                 VersionState::of(current).filter(|version_state| version_state.name == name);
             let version_state = version_state
-                .filter(|version_state| version_state.place == VersionLocation::ObjectRecord);
+                .filter(|version_state| version_state.location == VersionLocation::ObjectRecord);
             let version_state = version_state.ok_or(CatalogError::Overtaken)?;
             let object = change(current.object.as_ref().ok_or(CatalogError::Overtaken)?)?;
             let (object, written) = (Some(object), Some(current.written()));
@@ -126,7 +126,7 @@ impl Catalog {
                 object,
                 inline: inline.clone(),
                 written,
-                lineup: Some(version_state),
+                version_state: Some(version_state),
             })
         };
         self.update_object_row(bucket, key, Arc::new(update), started_at).await

@@ -54,9 +54,9 @@ pub(in crate::catalog) struct FoundVersion {
 
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
-    pub(in crate::catalog) fn head(&self, key: &Key) -> ObjectRecord {
+    pub(in crate::catalog) fn to_record(&self, key: &Key) -> ObjectRecord {
         let modified = UnixMillis(self.written.millis());
-        ObjectRecord { version: self.id, ..self.object.head(key, modified) }
+        ObjectRecord { version: self.id, ..self.object.to_record(key, modified) }
     }
 }
 
@@ -84,7 +84,7 @@ impl Catalog {
             let name = requested.map_or(Some(version_state.name), |id| version_state.resolve(id));
             let name = name.ok_or_else(not_found)?;
             let is_current = name == version_state.name;
-            let stored = if is_current && version_state.place == VersionLocation::ObjectRecord {
+            let stored = if is_current && version_state.location == VersionLocation::ObjectRecord {
                 VersionContents::of(&current, &version_state, read.inline)
             } else {
                 let stored = self.read_version_row(bucket, &version_row(bucket, key, name)).await?;
@@ -112,13 +112,13 @@ impl Catalog {
         Err(CatalogError::SlowDown { reason })
     }
 
-    /// Returns the ID of the version that has the same upload and parts as `live`. Returns `None`
+    /// Returns the ID of the version that has the same upload and parts as `completed`. Returns `None`
     /// if there is no such version or the bucket is unversioned.
     pub(in crate::catalog) async fn version_of_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &StoredObject,
+        completed: &StoredObject,
     ) -> Result<Option<VersionId>, CatalogError> {
         if !bucket.is_versioned() {
             return Ok(None);
@@ -128,10 +128,10 @@ impl Catalog {
         let (Some(current), Some(version_state)) = (current, version_state) else {
             return Ok(None);
         };
-        if current.object.is_some_and(|object| object.is_same_completion(live)) {
+        if current.object.is_some_and(|object| object.is_same_completion(completed)) {
             return Ok(Some(version_state.id()));
         }
-        let name = self.version_row_of_completion(bucket, key, live, &version_state).await?;
+        let name = self.version_row_of_completion(bucket, key, completed, &version_state).await?;
         let id = |name| match version_state.null() == Some(name) {
             true => VersionId::Null,
             false => VersionId::Named(name),
@@ -139,17 +139,17 @@ impl Catalog {
         Ok(name.map(id))
     }
 
-    /// Returns the name of the version row that has the same upload and parts as `live`, if any.
+    /// Returns the name of the version row that has the same upload and parts as `completed`, if any.
     pub(super) async fn version_row_of_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        live: &StoredObject,
+        completed: &StoredObject,
         version_state: &VersionState,
     ) -> Result<Option<VersionName>, CatalogError> {
-        let Some(upload) = live.upload else { return Ok(None) };
+        let Some(upload) = completed.upload else { return Ok(None) };
         let is_match = |stored: VersionContents| {
-            stored.object.is_some_and(|object| object.is_same_completion(live))
+            stored.object.is_some_and(|object| object.is_same_completion(completed))
         };
         let object = object_name(&object_row(bucket, key));
         let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));

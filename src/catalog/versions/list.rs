@@ -70,12 +70,8 @@ impl ListedVersion {
                 Some(DeletionRequest { condition, ..DeletionRequest::default() })
             }
             VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. } => {
-                let record_write = Some((self.name, rank));
-                Some(DeletionRequest {
-                    version: Some(self.id),
-                    seen: record_write,
-                    ..DeletionRequest::default()
-                })
+                let seen = Some((self.name, rank));
+                Some(DeletionRequest { version: Some(self.id), seen, ..DeletionRequest::default() })
             }
         }
     }
@@ -197,20 +193,20 @@ impl Catalog {
                 (key?, record)
             }
         };
-        let head = decode_format::<ObjectRow>(&record)?;
-        let Some(version_state) = VersionState::of(&head) else { return Ok(()) };
+        let object_row = decode_format::<ObjectRow>(&record)?;
+        let Some(version_state) = VersionState::of(&object_row) else { return Ok(()) };
         let listed =
-            ListedKey { key: &key, version_state, record_write: head.version.first_order() };
+            ListedKey { key: &key, version_state, record_write: object_row.version.first_order() };
         let after = builder.after.as_ref().filter(|(after, _)| *after == *key.as_bytes());
         // If the `null` version no longer exists, continue after the current version.
         let after = after.map(|(_, id)| match id {
             VersionId::Named(name) => *name,
             VersionId::Null => version_state.null().unwrap_or(version_state.name),
         });
-        if version_state.place == VersionLocation::ObjectRecord
+        if version_state.location == VersionLocation::ObjectRecord
             && after.is_none_or(|after| version_state.name < after)
         {
-            let current = VersionContents::of(&head, &version_state, Bytes::new());
+            let current = VersionContents::of(&object_row, &version_state, Bytes::new());
             builder.page.push(&listed, version_state.name, current);
         }
         self.add_version_rows(bucket, listed, after, builder).await
@@ -232,10 +228,10 @@ impl Catalog {
         }
         let start = Bytes::from(start);
         let is_current = |name, version_state: &VersionState| {
-            version_state.place == VersionLocation::OwnRow && name == version_state.name
+            version_state.location == VersionLocation::OwnRow && name == version_state.name
         };
         let mut is_certain =
-            listed.version_state.place == VersionLocation::ObjectRecord || after.is_some();
+            listed.version_state.location == VersionLocation::ObjectRecord || after.is_some();
         while (listed.version_state.has_others || !is_certain) && !builder.is_full() {
             let row = builder.rows.next_from(&self.coordinator, key.as_bytes(), &start).await?;
             let is_first = |(name, _): &(VersionName, _)| is_current(*name, &listed.version_state);
@@ -279,10 +275,10 @@ impl VersionsPage {
         let is_marker = stored.object.is_none();
         let marker =
             || ObjectRecord { modified, ..ObjectRecord::of_deleted(key, &Version::unminted()) };
-        let head = stored.object.map_or_else(marker, |object| object.head(key, modified));
+        let record = stored.object.map_or_else(marker, |object| object.to_record(key, modified));
         let is_latest = name == listed_key.version_state.name;
         let record_write = is_latest.then_some(listed_key.record_write);
-        let listed = ListedVersion { head, id, is_latest, is_marker, record_write, name };
+        let listed = ListedVersion { head: record, id, is_latest, is_marker, record_write, name };
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }
 

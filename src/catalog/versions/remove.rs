@@ -92,7 +92,7 @@ impl Catalog {
                     self.back_off().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < deadline => {
-                    let fresh = self.directory.refresh_bucket(&bucket).await;
+                    let fresh = self.registry.refresh_bucket(&bucket).await;
                     let fresh = fresh.map_err(CatalogError::from);
                     // The version may already have been deleted.
                     bucket = fresh.map_err(CatalogError::after_durable_step)?;
@@ -115,11 +115,11 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
     pub(crate) fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
-        let site = self.coordinator.site();
+        let context = self.coordinator.site();
         let is_alone = self.coordinator.layout()?.members().len() < 2;
-        let is_known = is_alone || site.clocks.is_heard(site.clock.monotonic());
+        let is_known = is_alone || context.clocks.is_heard(context.clock.monotonic());
         let is_trusted = is_known || is_planted(Mutation::BelieveOwnClock);
-        Ok(if is_trusted { site.time_of_day() } else { UnixMillis(0) })
+        Ok(if is_trusted { context.time_of_day() } else { UnixMillis(0) })
     }
 
     async fn try_to_remove(
@@ -147,7 +147,7 @@ impl Catalog {
             return Err(CatalogError::ConditionFailed);
         }
         let is_in_record =
-            name == version_state.name && version_state.place == VersionLocation::ObjectRecord;
+            name == version_state.name && version_state.location == VersionLocation::ObjectRecord;
         let record_write = is_in_record.then(|| current_record.version.first_order());
         let stored = if is_in_record {
             let stored = VersionContents::of(&current_record, &version_state, Bytes::new());
@@ -217,10 +217,10 @@ impl Catalog {
         key: &Key,
         name: VersionName,
     ) -> Result<bool, CatalogError> {
-        let head = self.read_object_row(bucket, key).await?.row;
-        let version_state = head.as_ref().and_then(VersionState::of);
+        let object_row = self.read_object_row(bucket, key).await?.row;
+        let version_state = object_row.as_ref().and_then(VersionState::of);
         if version_state.is_some_and(|version_state| {
-            version_state.name == name && version_state.place == VersionLocation::ObjectRecord
+            version_state.name == name && version_state.location == VersionLocation::ObjectRecord
         }) {
             return Ok(true);
         }
@@ -252,14 +252,14 @@ impl Catalog {
         }
         let modified = UnixMillis(stored.written.millis());
         let state = UploadState::Completed {
-            head: Box::new(completed.clone()),
+            metadata: Box::new(completed.clone()),
             modified,
             outcome_unknown: false,
         };
         let kind = UploadKind::Upload { initiated, object, state };
-        let update = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
+        let build = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
         let started_at = self.coordinator.site().now();
-        self.write_current(bucket, &row, update, &Bytes::new(), started_at).await.map(drop)
+        self.write_current(bucket, &row, build, &Bytes::new(), started_at).await.map(drop)
     }
 
     async fn write_version_tombstone(
@@ -331,7 +331,7 @@ impl Catalog {
             .await?
             .row;
         let seen = current_record.version.first_order();
-        let is_deleted = match (version_state.place, &current) {
+        let is_deleted = match (version_state.location, &current) {
             (VersionLocation::OwnRow, current) => {
                 current.as_ref().is_none_or(|row| row.stored.is_none())
             }
@@ -347,7 +347,7 @@ impl Catalog {
         let new = next.map_or_else(RecordUpdate::default, |(name, stored)| RecordUpdate {
             object: stored.object.as_ref().map(without_data),
             written: Some(stored.written),
-            lineup: Some(version_state.reverted_to(name, &stored)),
+            version_state: Some(version_state.reverted_to(name, &stored)),
             ..RecordUpdate::default()
         });
         let update = move |current_record: Option<&ObjectRow>, _: &Bytes| match current_record

@@ -64,9 +64,9 @@ impl S3Client {
 
     /// Creates the bucket if it does not exist.
     pub(super) async fn ensure_bucket(&self) -> anyhow::Result<()> {
-        let call =
+        let request =
             |method| ClientRequest { method, target: self.path(""), ..ClientRequest::default() };
-        match self.send(call(Method::HEAD)).await {
+        match self.send(request(Method::HEAD)).await {
             Ok(response) if response.status.is_success() => return Ok(()),
             Ok(response) if response.status == StatusCode::NOT_FOUND => {}
             Ok(response) => {
@@ -74,7 +74,7 @@ impl S3Client {
             }
             Err(error) => bail!("cannot reach {}: {error}", self.endpoints.get(0)),
         }
-        let cause = match self.send(call(Method::PUT)).await {
+        let cause = match self.send(request(Method::PUT)).await {
             Ok(response) if response.status.is_success() => return Ok(()),
             Ok(response) => response.kind(),
             Err(error) => error.to_string(),
@@ -107,8 +107,8 @@ impl S3Client {
     }
 
     async fn read_and_verify(&self, key: &str, size: u64) -> Result<Transferred, Failure> {
-        let call = ClientRequest { target: self.path(key), ..ClientRequest::default() };
-        let response = self.client.send(self.endpoint(), call).await?;
+        let request = ClientRequest { target: self.path(key), ..ClientRequest::default() };
+        let response = self.client.send(self.endpoint(), request).await?;
         if !response.status().is_success() {
             return Err(Failure::Request(HttpResponse::of(response).await?.kind()));
         }
@@ -169,15 +169,18 @@ impl S3Client {
         self.endpoints.get(self.endpoints.next(self.clock.monotonic()))
     }
 
-    async fn send(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, TransportError> {
-        self.client.ask(self.endpoint(), call).await
+    async fn send(
+        &self,
+        request: ClientRequest<ContentBody>,
+    ) -> Result<HttpResponse, TransportError> {
+        self.client.ask(self.endpoint(), request).await
     }
 
     async fn send_expecting_success(
         &self,
-        call: ClientRequest<ContentBody>,
+        request: ClientRequest<ContentBody>,
     ) -> Result<HttpResponse, Failure> {
-        let response = self.send(call).await?;
+        let response = self.send(request).await?;
         match response.status.is_success() {
             true => Ok(response),
             false => Err(Failure::Request(response.kind())),

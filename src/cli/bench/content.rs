@@ -42,9 +42,9 @@ impl Content {
         let mut buffer = vec![0; FRAME_BYTES.min(size) as usize];
         while position < size {
             let length = FRAME_BYTES.min(size - position) as usize;
-            let piece = &mut buffer[..length];
-            self.fill(position, piece);
-            md5.update(piece);
+            let chunk = &mut buffer[..length];
+            self.fill(position, chunk);
+            md5.update(chunk);
             position += length as u64;
         }
         format!("\"{}\"", hex::encode(md5.finish()))
@@ -88,10 +88,10 @@ impl Content {
         found.or_else(|| self.find_mismatch(position, rest))
     }
 
-    fn find_mismatch(self, start: u64, piece: &[u8]) -> Option<u64> {
+    fn find_mismatch(self, start: u64, chunk: &[u8]) -> Option<u64> {
         let expected =
             |position: u64| self.word(position / 8).to_le_bytes()[(position % 8) as usize];
-        (start..).zip(piece).find(|(at, byte)| expected(*at) != **byte).map(|(at, _)| at)
+        (start..).zip(chunk).find(|(at, byte)| expected(*at) != **byte).map(|(at, _)| at)
     }
 }
 
@@ -121,10 +121,10 @@ impl Body for ContentBody {
             return Poll::Ready(None);
         }
         let length = FRAME_BYTES.min(self.size - self.position) as usize;
-        let mut piece = BytesMut::zeroed(length);
-        self.content.fill(self.position, &mut piece);
+        let mut chunk = BytesMut::zeroed(length);
+        self.content.fill(self.position, &mut chunk);
         self.position += length as u64;
-        Poll::Ready(Some(Ok(Frame::data(piece.freeze()))))
+        Poll::Ready(Some(Ok(Frame::data(chunk.freeze()))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -155,9 +155,9 @@ mod tests {
 
         for chunk_size in [1_usize, 3, 8, 13, 4_096, 262_144] {
             let mut start = 0;
-            for piece in bytes.chunks(chunk_size) {
-                assert_eq!(content.first_difference(start, piece), None, "{chunk_size} at {start}");
-                start += piece.len() as u64;
+            for chunk in bytes.chunks(chunk_size) {
+                assert_eq!(content.first_difference(start, chunk), None, "{chunk_size} at {start}");
+                start += chunk.len() as u64;
             }
         }
     }
@@ -182,17 +182,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_flipped_bit_is_found_where_it_is(
+        fn flipped_bit_is_reported_at_its_offset(
             start in 0_u64..100, length in 1_usize..200, at in 0_usize..200, bit in 0_u8..8
         ) {
             let content = Content::for_key("key");
             let mut bytes = vec![0; 304];
             content.fill(0, &mut bytes);
-            let piece = &mut bytes[start as usize..start as usize + length];
+            let chunk = &mut bytes[start as usize..start as usize + length];
             let at = at % length;
-            piece[at] ^= 1 << bit;
+            chunk[at] ^= 1 << bit;
 
-            prop_assert_eq!(content.first_difference(start, piece), Some(start + at as u64));
+            prop_assert_eq!(content.first_difference(start, chunk), Some(start + at as u64));
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct RunResults {
     /// Duration of the measurement.
     pub(super) elapsed: Duration,
     /// Latency histogram and bytes transferred for each operation.
-    pub(super) done: BTreeMap<Operation, (Histogram, u64)>,
+    pub(super) by_operation: BTreeMap<Operation, (Histogram, u64)>,
     /// Number of failures of each kind.
     pub(super) errors: BTreeMap<String, u64>,
     /// Descriptions of the first few responses that contained wrong data.
@@ -43,12 +43,12 @@ pub(super) struct RunResults {
 impl RunResults {
     /// Returns the number of successful requests.
     pub(super) fn operations(&self) -> u64 {
-        self.done.values().map(|(histogram, _)| histogram.count()).sum()
+        self.by_operation.values().map(|(histogram, _)| histogram.count()).sum()
     }
 
     /// Returns the number of object bytes transferred.
     pub(super) fn bytes(&self) -> u64 {
-        self.done.values().map(|(_, bytes)| bytes).sum()
+        self.by_operation.values().map(|(_, bytes)| bytes).sum()
     }
 
     fn record_success(
@@ -58,7 +58,7 @@ impl RunResults {
         transferred: Transferred,
     ) {
         let (histogram, bytes) =
-            self.done.entry(operation).or_insert_with(|| (Histogram::new(), 0));
+            self.by_operation.entry(operation).or_insert_with(|| (Histogram::new(), 0));
         histogram.record(latency);
         *bytes += transferred.bytes;
     }
@@ -78,8 +78,9 @@ impl RunResults {
     }
 
     fn merge(&mut self, other: Self) {
-        for (operation, (histogram, bytes)) in other.done {
-            let (sum, all) = self.done.entry(operation).or_insert_with(|| (Histogram::new(), 0));
+        for (operation, (histogram, bytes)) in other.by_operation {
+            let (sum, all) =
+                self.by_operation.entry(operation).or_insert_with(|| (Histogram::new(), 0));
             sum.merge(&histogram);
             *all += bytes;
         }
@@ -143,19 +144,19 @@ impl LoadGenerator {
         let text =
             format!("preparing: writing {} of {}\n", counted(keys, "object"), ByteCount(self.size));
         drop(std::io::stderr().write_all(text.as_bytes()));
-        let outcome = self
+        let results = self
             .run_workers(tasks, FILL_WORKERS.min(keys), |load, worker| async move {
-                let mut outcome = RunResults::default();
+                let mut results = RunResults::default();
                 for index in (worker..keys).step_by(FILL_WORKERS as usize) {
                     if let Err(failure) = load.fill_one(index).await {
-                        outcome.record_failure(failure);
+                        results.record_failure(failure);
                         break;
                     }
                 }
-                outcome
+                results
             })
             .await;
-        match outcome.errors.first_key_value() {
+        match results.errors.first_key_value() {
             Some((kind, _)) => bail!("cannot write the initial objects: {kind}"),
             None => Ok(()),
         }
@@ -180,16 +181,16 @@ impl LoadGenerator {
         let line = self.clone().progress_line(start);
         let line: Option<TaskHandle> =
             std::io::stderr().is_terminal().then(|| tasks.spawn("bench progress", Box::pin(line)));
-        let mut outcome = self
+        let mut results = self
             .run_workers(tasks, self.concurrency, move |load, worker| async move {
                 load.work(worker, end).await
             })
             .await;
-        outcome.elapsed = self.clock.monotonic().since(start);
+        results.elapsed = self.clock.monotonic().since(start);
         if line.is_some() {
             drop(std::io::stderr().write_all(b"\r\x1b[K"));
         }
-        outcome
+        results
     }
 
     /// Runs `count` workers concurrently and merges their results.
@@ -212,32 +213,32 @@ impl LoadGenerator {
             .collect();
         drop(sender);
         let mut sum = RunResults::default();
-        while let Some(outcome) = receiver.recv().await {
-            sum.merge(outcome);
+        while let Some(results) = receiver.recv().await {
+            sum.merge(results);
         }
         drop(workers);
         sum
     }
 
     async fn work(&self, worker: u64, end: Monotonic) -> RunResults {
-        let mut outcome = RunResults::default();
+        let mut results = RunResults::default();
         let mut random = mix(worker);
         loop {
             let start = self.clock.monotonic();
             random = mix(random);
             let Some((operation, index)) = self.choose(random).filter(|_| start < end) else {
-                return outcome;
+                return results;
             };
             match self.perform(operation, index).await {
                 Ok(transferred) => {
                     let latency = self.clock.monotonic().since(start);
                     self.progress.operations.fetch_add(1, Ordering::Relaxed);
                     self.progress.bytes.fetch_add(transferred.bytes, Ordering::Relaxed);
-                    outcome.record_success(operation, latency, transferred);
+                    results.record_success(operation, latency, transferred);
                 }
                 Err(failure) => {
                     self.progress.errors.fetch_add(1, Ordering::Relaxed);
-                    outcome.record_failure(failure);
+                    results.record_failure(failure);
                     self.clock.sleep(FAILURE_DELAY).await;
                 }
             }

@@ -128,23 +128,23 @@ pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result
     }
     let before = Usage::for_pids(&args.pids)?;
     let own_before = Usage::for_current_process()?;
-    let outcome = load.measure(&tasks).await;
+    let results = load.measure(&tasks).await;
     let servers = Usage::for_pids(&args.pids)?.since(&before);
     let client = Usage::for_current_process()?.since(&own_before);
-    summarize(&args, outcome, client, servers, output)
+    summarize(&args, results, client, servers, output)
 }
 
 fn summarize(
     args: &BenchArgs,
-    outcome: RunResults,
+    results: RunResults,
     client: Usage,
     servers: Usage,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let exit = match outcome.corruptions.is_empty() && outcome.operations() > 0 {
+    let exit = match results.corruptions.is_empty() && results.operations() > 0 {
         true => Exit::Ok,
         false => Exit::Failed,
     };
-    let report = BenchReport::new(args, outcome, client, servers);
+    let report = BenchReport::new(args, results, client, servers);
     Ok(Report::formatted(output, &report, BenchReport::render)?.exit(exit))
 }

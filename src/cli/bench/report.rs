@@ -82,14 +82,14 @@ fn rounded(value: f64) -> f64 {
 impl BenchReport {
     pub(super) fn new(
         args: &BenchArgs,
-        outcome: RunResults,
+        results: RunResults,
         client: Usage,
         servers: Usage,
     ) -> Self {
-        let (operations, bytes) = (outcome.operations(), outcome.bytes());
-        let seconds = outcome.elapsed.as_secs_f64().max(0.001);
-        let measured = outcome
-            .done
+        let (operations, bytes) = (results.operations(), results.bytes());
+        let seconds = results.elapsed.as_secs_f64().max(0.001);
+        let measured = results
+            .by_operation
             .into_iter()
             .map(|(operation, (histogram, bytes))| OperationStats {
                 operation,
@@ -106,8 +106,8 @@ impl BenchReport {
             concurrency: args.concurrency,
             seconds: rounded(seconds),
             measured,
-            errors: outcome.errors,
-            damage: outcome.corruptions,
+            errors: results.errors,
+            damage: results.corruptions,
             client: ResourceStats::new(client, operations, bytes),
             servers: (!args.pids.is_empty())
                 .then(|| ResourceStats::new(servers, operations, bytes)),

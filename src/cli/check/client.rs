@@ -64,7 +64,7 @@ fn is_overloaded(response: &HttpResponse) -> bool {
 }
 
 /// State of an exponential backoff with a deadline.
-struct BackOff {
+struct Backoff {
     max_delay_ms: u64,
     deadline: Monotonic,
 }
@@ -120,13 +120,13 @@ impl CheckClient {
             ),
         };
         let target = target(&format!("/{}", self.bucket), &[]);
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target,
             body: body.into(),
             ..ClientRequest::default()
         };
-        let response = self.send(call).await?;
+        let response = self.send(request).await?;
         match response.status.is_success() {
             true => Ok(()),
             false => bail!(
@@ -161,8 +161,9 @@ impl CheckClient {
         condition: Condition<'_>,
     ) -> WriteOutcome {
         let headers = condition.header().into_iter().collect();
-        let call = ClientRequest { method, target: self.target(key), headers, body: text.into() };
-        let response = match self.send(call).await {
+        let request =
+            ClientRequest { method, target: self.target(key), headers, body: text.into() };
+        let response = match self.send(request).await {
             Ok(response) => response,
             Err(cause) => return WriteOutcome::Unknown(cause.to_string()),
         };
@@ -232,12 +233,12 @@ impl CheckClient {
 
     /// Reads through one endpoint. Reads have no side effects, so a 503 response is retried.
     async fn read_via(&self, index: usize, key: &str) -> Result<HttpResponse, NoResponse> {
-        let call = ClientRequest { target: self.target(key), ..ClientRequest::default() };
-        let mut back_off = self.back_off();
+        let request = ClientRequest { target: self.target(key), ..ClientRequest::default() };
+        let mut backoff = self.backoff();
         loop {
-            let response = self.send_once(index, call.clone()).await?;
+            let response = self.send_once(index, request.clone()).await?;
             let is_unavailable = response.status == StatusCode::SERVICE_UNAVAILABLE;
-            if !is_unavailable || !self.pause(&mut back_off).await {
+            if !is_unavailable || !self.pause(&mut backoff).await {
                 return Ok(response);
             }
         }
@@ -259,8 +260,8 @@ impl CheckClient {
 
     pub(super) async fn remove_bucket(&self) -> anyhow::Result<()> {
         let target = target(&format!("/{}", self.bucket), &[]);
-        let call = ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() };
-        let response = self.send(call).await?;
+        let request = ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() };
+        let response = self.send(request).await?;
         match response.status.is_success() {
             true => Ok(()),
             false => bail!("cannot delete the bucket: {}", response.kind()),
@@ -275,8 +276,8 @@ impl CheckClient {
         self.endpoints.next(self.clock.monotonic())
     }
 
-    fn back_off(&self) -> BackOff {
-        BackOff {
+    fn backoff(&self) -> Backoff {
+        Backoff {
             max_delay_ms: INITIAL_BACKOFF_MS,
             deadline: self.clock.monotonic() + REQUEST_TIMEOUT,
         }
@@ -284,10 +285,10 @@ impl CheckClient {
 
     /// Sleeps before a retry. Returns `false` without sleeping if the retry would miss the
     /// deadline.
-    async fn pause(&self, back_off: &mut BackOff) -> bool {
-        let pause = Duration::from_millis(self.entropy.below(back_off.max_delay_ms));
-        back_off.max_delay_ms = (back_off.max_delay_ms * 2).min(MAX_BACKOFF_MS);
-        let is_in_time = self.clock.monotonic() + pause < back_off.deadline;
+    async fn pause(&self, backoff: &mut Backoff) -> bool {
+        let pause = Duration::from_millis(self.entropy.below(backoff.max_delay_ms));
+        backoff.max_delay_ms = (backoff.max_delay_ms * 2).min(MAX_BACKOFF_MS);
+        let is_in_time = self.clock.monotonic() + pause < backoff.deadline;
         if is_in_time {
             self.clock.sleep(pause).await;
         }
@@ -296,12 +297,12 @@ impl CheckClient {
 
     /// Sends a request to the next endpoint. Retries only if the request certainly had no effect,
     /// which means that it was never sent or was rejected because of overload.
-    async fn send(&self, call: ClientRequest) -> Result<HttpResponse, NoResponse> {
-        let (mut back_off, mut failures) = (self.back_off(), 0);
+    async fn send(&self, request: ClientRequest) -> Result<HttpResponse, NoResponse> {
+        let (mut backoff, mut failures) = (self.backoff(), 0);
         loop {
-            let response = self.send_once(self.next(), call.clone()).await;
+            let response = self.send_once(self.next(), request.clone()).await;
             let should_retry = match &response {
-                Ok(response) => is_overloaded(response) && self.pause(&mut back_off).await,
+                Ok(response) => is_overloaded(response) && self.pause(&mut backoff).await,
                 Err(NoResponse { cause, .. }) => {
                     failures += 1;
                     cause.is_unsent() && failures < self.endpoints.count()
@@ -317,10 +318,10 @@ impl CheckClient {
     async fn send_once(
         &self,
         index: usize,
-        call: ClientRequest,
+        request: ClientRequest,
     ) -> Result<HttpResponse, NoResponse> {
         let endpoint = self.endpoints.get(index);
-        self.client.ask(endpoint, call).await.map_err(|cause| {
+        self.client.ask(endpoint, request).await.map_err(|cause| {
             let skip_time = if matches!(cause, TransportError::TooLate(_)) {
                 SKIP_AFTER_TIMEOUT
             } else {

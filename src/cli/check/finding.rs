@@ -71,10 +71,10 @@ pub(super) struct CheckFailure(pub(super) Verdict, pub(super) String);
 pub(super) type CheckResult = Result<String, CheckFailure>;
 
 /// Converts the result of a check into a finding.
-pub(super) fn conclude(name: &'static str, need: Requirement, seen: CheckResult) -> Finding {
-    let (verdict, seen) = match seen {
-        Ok(seen) => (Verdict::Holds, seen),
-        Err(CheckFailure(verdict, seen)) => (verdict, seen),
+pub(super) fn conclude(name: &'static str, need: Requirement, observation: CheckResult) -> Finding {
+    let (verdict, observation) = match observation {
+        Ok(observation) => (Verdict::Holds, observation),
+        Err(CheckFailure(verdict, observation)) => (verdict, observation),
     };
-    Finding { name, need, verdict, seen }
+    Finding { name, need, verdict, seen: observation }
 }

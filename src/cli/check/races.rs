@@ -45,15 +45,15 @@ async fn race(client: &CheckClient, keys: u32, clients: u32) -> CheckResult {
             RaceOutcome::NoWinner => {}
         }
     }
-    let had_one = won + unacknowledged;
-    match had_one {
+    let races_with_winner = won + unacknowledged;
+    match races_with_winner {
         0 => {
             Err(CheckFailure(Verdict::Unclear, format!("no client won a race (races run: {keys})")))
         }
         _ => Ok(format!(
-            "keys: {keys}, clients per key: {clients}, races with one winner: {had_one} \
+            "keys: {keys}, clients per key: {clients}, races with one winner: {races_with_winner} \
              ({unacknowledged} unacknowledged), without a winner: {}",
-            keys - had_one
+            keys - races_with_winner
         )),
     }
 }
@@ -75,8 +75,8 @@ async fn verify_race(
 ) -> Result<RaceOutcome, CheckFailure> {
     let broken = |description: String| Err(CheckFailure(Verdict::Broken, description));
     let creators_with = |predicate: fn(&WriteOutcome) -> bool| -> Vec<String> {
-        let winner = outcomes.iter().enumerate().filter(|(_, outcome)| predicate(outcome));
-        winner.map(|(creator, _)| format!("creator {creator}")).collect()
+        let matching = outcomes.iter().enumerate().filter(|(_, outcome)| predicate(outcome));
+        matching.map(|(creator, _)| format!("creator {creator}")).collect()
     };
     for outcome in outcomes {
         if let WriteOutcome::Unsupported(kind) = outcome {
@@ -108,9 +108,9 @@ async fn verify_race(
             None => winners.is_empty(),
         };
         if !is_allowed {
-            let winner = winners.first().map_or("no client", |winner| winner);
+            let matching = winners.first().map_or("no client", |matching| matching);
             return broken(format!(
-                "{winner} received a success response, but {via} returned {found}"
+                "{matching} received a success response, but {via} returned {found}"
             ));
         }
         last_read = text.map(|text| (&**via, text));

@@ -36,7 +36,7 @@ pub(super) struct ClientArgs {
 
 /// Error response from the key-value API.
 #[derive(Debug, Deserialize, thiserror::Error)]
-#[error("{message} ({code}, request {request_id}){doubt}")]
+#[error("{message} ({code}, request {request_id}){outcome_note}")]
 pub(super) struct KvApiError {
     /// Stable error code.
     pub(super) code: String,
@@ -47,7 +47,7 @@ pub(super) struct KvApiError {
     pub(super) context: Option<String>,
     /// Note that the request may still take effect. It is empty if the outcome is known.
     #[serde(skip)]
-    doubt: String,
+    outcome_note: String,
 }
 
 impl KvApiError {
@@ -55,11 +55,11 @@ impl KvApiError {
     /// another format.
     fn from_response(response: &HttpResponse, method: &Method) -> Option<Self> {
         let api_error = serde_json::from_slice::<Self>(&response.body).ok()?;
-        let doubt = match response.header("x-quorate-outcome").as_deref() {
+        let outcome_note = match response.header("x-quorate-outcome").as_deref() {
             Some("unknown") => unknown_outcome_note(method).to_owned(),
             _ => String::new(),
         };
-        Some(Self { context: response.header("x-quorate-context"), doubt, ..api_error })
+        Some(Self { context: response.header("x-quorate-context"), outcome_note, ..api_error })
     }
 }
 
@@ -71,7 +71,7 @@ pub(super) struct KvRequest<'a> {
     pub(super) key: &'a str,
     pub(super) query: Vec<(&'static str, String)>,
     /// Causal context or precondition of a write.
-    pub(super) base: KvPrecondition<'a>,
+    pub(super) precondition: KvPrecondition<'a>,
     /// Request body.
     pub(super) value: Bytes,
 }
@@ -98,14 +98,14 @@ impl KvClient {
         let query: Vec<(&str, &str)> =
             request.query.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut headers = vec![("accept", "application/json".to_owned())];
-        headers.extend(request.base.header());
-        let call = ClientRequest {
+        headers.extend(request.precondition.header());
+        let http_request = ClientRequest {
             method: method.clone(),
             target: target(&format!("/kv/v1/{}/{}", request.bucket, request.key), &query),
             headers,
             body: request.value.into(),
         };
-        let response = self.client.ask(endpoint, call).await.map_err(|error| {
+        let response = self.client.ask(endpoint, http_request).await.map_err(|error| {
             let next = "select a running node with --endpoint or QUORATE_KV_URL";
             transport_error(&error, (endpoint, method), ("the key-value API", next))
         })?;

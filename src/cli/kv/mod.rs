@@ -174,14 +174,14 @@ pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Res
         KvCommand::Put { key, value, file, if_absent, writes } => {
             let value = read_value(value, file)?;
             let query = level_query(writes.level, None, writes.w);
-            let base =
+            let precondition =
                 if if_absent { KvPrecondition::Nothing } else { writes.context.as_deref().into() };
-            write(&key, (Method::PUT, query), base, value, output).await
+            write(&key, (Method::PUT, query), precondition, value, output).await
         }
         KvCommand::Delete { key, writes, r } => {
             let query = level_query(writes.level, r, writes.w);
-            let base = writes.context.as_deref().into();
-            write(&key, (Method::DELETE, query), base, Bytes::new(), output).await
+            let precondition = writes.context.as_deref().into();
+            write(&key, (Method::DELETE, query), precondition, Bytes::new(), output).await
         }
         KvCommand::List(args) => list(&args, output).await,
     }
@@ -217,7 +217,7 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: OutputFormat) -> anyhow::R
         bucket: &key.bucket,
         key: &key.key,
         query: level_query(reads.level, reads.r, None),
-        base: KvPrecondition::Anything,
+        precondition: KvPrecondition::Anything,
         value: Bytes::new(),
     };
     let response = match client.send(request).await {
@@ -324,12 +324,12 @@ fn written_at(stamp: &str) -> String {
 async fn write(
     key: &KeyArgs,
     (method, query): (Method, Vec<(&'static str, String)>),
-    base: KvPrecondition<'_>,
+    precondition: KvPrecondition<'_>,
     value: Bytes,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (bucket, name) = (key.bucket.as_str(), key.key.as_str());
-    let request = KvRequest { method, bucket, key: name, query, base, value };
+    let request = KvRequest { method, bucket, key: name, query, precondition, value };
     let response = KvClient::new(&key.client)?.send(request).await?;
     let write_result = write_result(&response);
     Report::formatted(output, &write_result, |write_result| {
@@ -383,7 +383,7 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             bucket: &args.bucket,
             key: "",
             query,
-            base: KvPrecondition::Anything,
+            precondition: KvPrecondition::Anything,
             value: Bytes::new(),
         };
         let response = client.send(request).await?;
@@ -414,8 +414,8 @@ fn render(args: &ListArgs, page: &Page) -> String {
             }
             Entry::Key { key, siblings, bytes, stamp } => {
                 last = key;
-                let write_result = written_at(stamp);
-                table.row([escape_key(key), siblings.to_string(), bytes.to_string(), write_result]);
+                let written = written_at(stamp);
+                table.row([escape_key(key), siblings.to_string(), bytes.to_string(), written]);
             }
         }
     }

@@ -275,7 +275,7 @@ mod tests {
         Box::leak(Box::new(HashGroup::new()))
     }
 
-    fn noise(seed: u64) -> Bytes {
+    fn random_bytes(seed: u64) -> Bytes {
         let mut bytes = vec![0; 1 << 19];
         StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);
         bytes.into()
@@ -310,7 +310,7 @@ mod tests {
         fn interleaved_inputs_have_correct_digests(
             steps in vec((0..11_usize, prop_oneof![0..130_usize, 0..150_000_usize], 0..12_u8), 0..80),
         ) {
-            let (group, noise) = (lane_group(), noise(1));
+            let (group, noise) = (lane_group(), random_bytes(1));
             let mut inputs: Vec<HasherPair> = (0..11).map(|_| HasherPair::in_group(group)).collect();
 
             for (from, (which, length, ends)) in steps.into_iter().enumerate() {
@@ -333,11 +333,11 @@ mod tests {
     fn concurrent_threads_compute_correct_digests() {
         let lane_group = lane_group();
         let hash_some = move |seed: u64| {
-            let (mut random, noise) = (StdRng::seed_from_u64(seed), noise(seed));
+            let (mut random, random_bytes) = (StdRng::seed_from_u64(seed), random_bytes(seed));
             for _ in 0..12 {
                 let mut input = HasherPair::in_group(lane_group);
                 for _ in 0..random.random_range(1..40) {
-                    input.update(&noise.slice(..random.random_range(0..30_000)));
+                    input.update(&random_bytes.slice(..random.random_range(0..30_000)));
                 }
                 let (shared, plain) = input.digests();
                 assert_eq!(shared, plain);
@@ -351,30 +351,32 @@ mod tests {
 
     #[test]
     fn hashing_drains_other_inputs_and_buffers_are_bounded() {
-        let (lane_group, noise) = (lane_group(), noise(2));
+        let (lane_group, random_bytes) = (lane_group(), random_bytes(2));
         let [mut first, mut second, mut third] = [(); 3].map(|()| HasherPair::in_group(lane_group));
-        first.update(&noise);
+        first.update(&random_bytes);
         assert_eq!(first.pending(), 0, "a single input must not be buffered");
 
-        [&mut first, &mut second, &mut third].into_iter().for_each(|input| input.update(&noise));
-        assert_eq!(third.pending(), simd_compressor().map_or(0, |_| noise.len()));
+        [&mut first, &mut second, &mut third]
+            .into_iter()
+            .for_each(|input| input.update(&random_bytes));
+        assert_eq!(third.pending(), simd_compressor().map_or(0, |_| random_bytes.len()));
         second.digests();
         assert_eq!(third.pending(), 0);
 
-        (0..2 * BUFFERED_PIECES_MAX).for_each(|_| first.update(&noise.slice(..1)));
+        (0..2 * BUFFERED_PIECES_MAX).for_each(|_| first.update(&random_bytes.slice(..1)));
         assert!(first.pending() <= BUFFERED_PIECES_MAX);
-        (0..5).for_each(|_| first.update(&noise));
+        (0..5).for_each(|_| first.update(&random_bytes));
         assert!(first.pending() <= BUFFERED_BYTES_MAX);
     }
 
     #[test]
     fn large_group_respects_buffer_budget() {
-        let (lane_group, noise) = (lane_group(), noise(3));
+        let (lane_group, random_bytes) = (lane_group(), random_bytes(3));
         let mut inputs: Vec<SharedMd5> =
             (0..128).map(|_| SharedMd5::in_group(lane_group)).collect();
-        inputs.iter_mut().for_each(|input| input.update(&noise.slice(..20_000)));
+        inputs.iter_mut().for_each(|input| input.update(&random_bytes.slice(..20_000)));
 
-        inputs.iter_mut().for_each(|input| input.update(&noise.slice(..200_000)));
+        inputs.iter_mut().for_each(|input| input.update(&random_bytes.slice(..200_000)));
 
         assert!(
             inputs.iter().all(|input| input.input.pending.lock().bytes <= GROUP_BUDGET_BYTES / 128)

@@ -21,7 +21,7 @@ use super::record::{HEADER_BYTES, KeyMaterial, RecordCipher, TAG_BYTES};
 use crate::types::NodeId;
 
 const MAGIC: [u8; 4] = *b"Qpi1";
-const NAME_LABEL: &[u8] = b"EXPORTER-quorate-pipe-name";
+const SESSION_ID_LABEL: &[u8] = b"EXPORTER-quorate-pipe-name";
 const KEY_LABEL: &[u8] = b"EXPORTER-quorate-pipe-key";
 /// Plaintext size of the first record. It spans several packets of the largest MTU in use.
 const FIRST_RECORD_BYTES: usize = 32 << 10;
@@ -54,7 +54,7 @@ pub(super) struct Hello {
 
 /// Result of authenticating a dialler.
 pub(super) struct AuthenticatedDialler {
-    pub(super) number: TcpConnectionId,
+    pub(super) id: TcpConnectionId,
     pub(super) cipher: RecordCipher,
     /// The acceptor's proof. It must be sent only after the connection is registered under its id.
     pub(super) proof: [u8; 16],
@@ -62,21 +62,21 @@ pub(super) struct AuthenticatedDialler {
 
 /// Derives the session id of a QUIC connection.
 pub(super) fn session_id_of(connection: &Connection) -> io::Result<SessionId> {
-    export_key_material(connection, NAME_LABEL, &[]).map(SessionId)
+    export_key_material(connection, SESSION_ID_LABEL, &[]).map(SessionId)
 }
 
 /// Runs the dialler's side of the handshake and returns the cipher for subsequent records.
 pub(super) async fn client_handshake(
     socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
     params: HandshakeParams<'_>,
-    number: TcpConnectionId,
+    id: TcpConnectionId,
 ) -> io::Result<RecordCipher> {
     socket
         .write_all(&[&MAGIC[..], &session_id_of(params.connection)?.0, &params.random].concat())
         .await?;
     let (mut cipher, proof) = params.derive_secrets([params.random, read(socket).await?])?;
     let (mut plaintext, mut first) = (vec![0; FIRST_RECORD_BYTES], Vec::new());
-    plaintext[..2].copy_from_slice(&number.0.to_le_bytes());
+    plaintext[..2].copy_from_slice(&id.0.to_le_bytes());
     cipher.encrypt(&plaintext, &mut first).map_err(io::Error::other)?;
     socket.write_all(&first).await?;
     // Each proof is checked only once, so the comparison does not need to run in constant time.
@@ -109,7 +109,7 @@ pub(super) async fn authenticate_dialler(
     let plaintext = &mut first[HEADER_BYTES..];
     cipher.decrypt(plaintext).map_err(io::Error::other)?;
     Ok(AuthenticatedDialler {
-        number: TcpConnectionId(u16::from_le_bytes([plaintext[0], plaintext[1]])),
+        id: TcpConnectionId(u16::from_le_bytes([plaintext[0], plaintext[1]])),
         cipher,
         proof,
     })

@@ -47,7 +47,7 @@ const WARN_AFTER_FAILURES: u32 = 4;
 /// One endpoint of a bulk TCP connection.
 pub(super) struct BulkTcpConnection {
     pub(super) socket: TcpStream,
-    pub(super) number: TcpConnectionId,
+    pub(super) id: TcpConnectionId,
     pub(super) cipher: RecordCipher,
     _permits: ConnectionPermits,
     _open_guard: metrics::OpenConnectionGuard,
@@ -62,13 +62,13 @@ pub(super) struct ConnectionPermits {
 impl BulkTcpConnection {
     pub(super) fn new(
         socket: TcpStream,
-        number: TcpConnectionId,
+        id: TcpConnectionId,
         cipher: RecordCipher,
         permits: ConnectionPermits,
     ) -> Self {
         Self {
             socket,
-            number,
+            id,
             cipher,
             _permits: permits,
             _open_guard: metrics::OpenConnectionGuard::tcp(),
@@ -103,7 +103,7 @@ struct PoolState {
     /// Idle outbound connections, used in LIFO order so that surplus connections expire.
     outbound: Vec<IdleConnection>,
     inbound: BTreeMap<TcpConnectionId, IdleConnection>,
-    last_number: TcpConnectionId,
+    last_id: TcpConnectionId,
     is_dialling: bool,
     failures: u32,
     retry_at: Option<Monotonic>,
@@ -136,8 +136,8 @@ impl BulkTcpPool {
             _pool_permit: Arc::clone(&pool.outbound_permits).try_acquire_owned().ok()?,
         };
         state.is_dialling = true;
-        state.last_number = TcpConnectionId(state.last_number.0.wrapping_add(1));
-        let task = dial_one(Arc::clone(link), state.last_number, permits);
+        state.last_id = TcpConnectionId(state.last_id.0.wrapping_add(1));
+        let task = dial_one(Arc::clone(link), state.last_id, permits);
         drop(state);
         link.manager.tasks.spawn("pipe dial", Box::pin(task)).detach();
         None
@@ -171,21 +171,18 @@ impl BulkTcpPool {
         if connection.socket.try_write(proof)? < proof.len() {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        state.inbound.insert(connection.number, IdleConnection { connection, since: now });
+        state.inbound.insert(connection.id, IdleConnection { connection, since: now });
         Ok(())
     }
 
     /// Takes the idle inbound connection with the given id.
-    pub(super) fn take_inbound(&self, number: TcpConnectionId) -> Option<BulkTcpConnection> {
-        self.state.lock().inbound.remove(&number).map(|idle| idle.connection)
+    pub(super) fn take_inbound(&self, id: TcpConnectionId) -> Option<BulkTcpConnection> {
+        self.state.lock().inbound.remove(&id).map(|idle| idle.connection)
     }
 
     /// Returns an inbound connection to the pool after its stream was read completely.
     pub(super) fn put_inbound(&self, connection: BulkTcpConnection, now: Monotonic) {
-        self.state
-            .lock()
-            .inbound
-            .insert(connection.number, IdleConnection { connection, since: now });
+        self.state.lock().inbound.insert(connection.id, IdleConnection { connection, since: now });
     }
 
     /// Closes the connections that have expired or that the peer has closed.
@@ -204,7 +201,7 @@ impl BulkTcpPool {
     pub(super) fn suspend(link: &PeerConnection) {
         metrics::record_tcp_fallback();
         link.tcp_pool.close_outbound();
-        if link.manager.fallback_warnings.due(link.manager.clock.monotonic()) {
+        if link.manager.fallback_warnings.should_log(link.manager.clock.monotonic()) {
             tracing::warn!(peer = %link.node(), "peer stopped responding over TCP, and transfers resumed over QUIC; check the \
                  firewall rules for its peer port");
         }
@@ -214,7 +211,7 @@ impl BulkTcpPool {
     #[cfg(test)]
     pub(super) fn idle(&self) -> [Vec<TcpConnectionId>; 2] {
         let state = self.state.lock();
-        let outbound = state.outbound.iter().map(|idle| idle.connection.number);
+        let outbound = state.outbound.iter().map(|idle| idle.connection.id);
         [outbound.collect(), state.inbound.keys().copied().collect()]
     }
 
@@ -226,7 +223,7 @@ impl BulkTcpPool {
     }
 }
 
-async fn dial_one(link: Arc<PeerConnection>, number: TcpConnectionId, permits: ConnectionPermits) {
+async fn dial_one(link: Arc<PeerConnection>, id: TcpConnectionId, permits: ConnectionPermits) {
     // Also use the RTT of the control connection, because on a busy node every RTT sample of the
     // bulk connection may be inflated.
     let control = link.peer.route(ConnectionClass::Control).live();
@@ -235,7 +232,7 @@ async fn dial_one(link: Arc<PeerConnection>, number: TcpConnectionId, permits: C
     // its window would be too small.
     let dialled = match is_far(round_trip.min(link.connection.min_rtt())) {
         true => None,
-        false => Some(dial(&link, number, permits).await),
+        false => Some(dial(&link, id, permits).await),
     };
     let now = link.manager.clock.monotonic();
     let mut state = link.tcp_pool.state.lock();
@@ -264,9 +261,9 @@ async fn dial_one(link: Arc<PeerConnection>, number: TcpConnectionId, permits: C
 /// Registers `link` for inbound TCP connections and expires idle ones until the QUIC connection
 /// closes.
 pub(in crate::net) async fn maintain_pool(link: Arc<PeerConnection>) {
-    let Ok(name) = session_id_of(&link.connection) else { return };
+    let Ok(session_id) = session_id_of(&link.connection) else { return };
     let (clock, links) = (&link.manager.clock, &link.manager.tcp.links);
-    links.lock().insert(name, Arc::downgrade(&link));
+    links.lock().insert(session_id, Arc::downgrade(&link));
     let sweeping = async {
         loop {
             clock.sleep(SWEEP_INTERVAL).await;
@@ -274,6 +271,6 @@ pub(in crate::net) async fn maintain_pool(link: Arc<PeerConnection>) {
         }
     };
     select(std::pin::pin!(link.connection.closed()), std::pin::pin!(sweeping)).await;
-    links.lock().remove(&name);
+    links.lock().remove(&session_id);
     *link.tcp_pool.state.lock() = PoolState::default();
 }

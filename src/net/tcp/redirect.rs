@@ -39,8 +39,8 @@ pub(in crate::net) fn decode_redirect(bytes: &[u8]) -> Option<TcpConnectionId> {
 }
 
 /// Encodes a redirect marker for the given TCP connection.
-pub(super) const fn encode_redirect(number: TcpConnectionId) -> [u8; REDIRECT_MARKER_BYTES] {
-    let [low, high] = number.0.to_le_bytes();
+pub(super) const fn encode_redirect(id: TcpConnectionId) -> [u8; REDIRECT_MARKER_BYTES] {
+    let [low, high] = id.0.to_le_bytes();
     [b'T', low, high, 255]
 }
 

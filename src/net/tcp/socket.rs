@@ -17,7 +17,7 @@ use super::handshake::{
 use super::pool::{BulkTcpConnection, ConnectionPermits};
 use crate::env::{deadline_in, timeout_at};
 use crate::net::connection::PeerConnection;
-use crate::net::connection_manager::{ConnectionManager, canonical};
+use crate::net::connection_manager::{ConnectionManager, canonical_address};
 use crate::net::metrics;
 
 /// Maximum number of concurrent incoming handshakes. Further connections are closed.
@@ -111,18 +111,19 @@ async fn accept_connection(
     let permits =
         permits.ok_or_else(|| io::Error::other("the peer has too many bulk TCP connections"))?;
     socket.writable().await?;
-    let tcp = BulkTcpConnection::new(socket, authenticated.number, authenticated.cipher, permits);
+    let tcp = BulkTcpConnection::new(socket, authenticated.id, authenticated.cipher, permits);
     link.tcp_pool.admit(tcp, &authenticated.proof, manager.clock.monotonic())
 }
 
 /// Dials the peer of `link` on the TCP port with the same number as its UDP port.
 pub(super) async fn dial(
     link: &PeerConnection,
-    number: TcpConnectionId,
+    id: TcpConnectionId,
     permits: ConnectionPermits,
 ) -> io::Result<BulkTcpConnection> {
     let manager = &link.manager;
-    let address = link.peer.address().unwrap_or(canonical(link.connection.remote_address()));
+    let address =
+        link.peer.address().unwrap_or(canonical_address(link.connection.remote_address()));
     let dialling = async {
         let socket = socket_for(address)?;
         if !manager.tcp.ip.is_unspecified() && manager.tcp.ip.is_ipv4() == address.is_ipv4() {
@@ -135,8 +136,8 @@ pub(super) async fn dial(
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let (connection, random) = (&link.connection, manager.entropy.next_id());
         let params = HandshakeParams { connection, dialler: manager.node, random };
-        let cipher = client_handshake(&mut socket, params, number).await?;
-        Ok(BulkTcpConnection::new(socket, number, cipher, permits))
+        let cipher = client_handshake(&mut socket, params, id).await?;
+        Ok(BulkTcpConnection::new(socket, id, cipher, permits))
     };
     let dialled = timeout_at(
         &*manager.clock,

@@ -148,10 +148,10 @@ impl Pair {
         let relay = Arc::new(Mutex::new(Relay { fault, ..Relay::default() }));
         let mut pair = Self { sender, receiver, served, relay: Arc::clone(&relay), port };
         pair.open().await;
-        let before = TcpListener::bind(LOOPBACK).await.unwrap();
-        pair.sender.learn(pair.receiver.manager.node, before.local_addr().unwrap());
+        let relay_listener = TcpListener::bind(LOOPBACK).await.unwrap();
+        pair.sender.learn(pair.receiver.manager.node, relay_listener.local_addr().unwrap());
         let relaying = async move {
-            while let Ok((from, _)) = before.accept().await {
+            while let Ok((from, _)) = relay_listener.accept().await {
                 tasks.spawn("relay", relay_one(from, port, Arc::clone(&relay)).boxed()).detach();
             }
         };
@@ -207,8 +207,8 @@ impl Pair {
     /// Opens a transfer, sends one chunk, and returns both ends.
     async fn start_transfer(&mut self) -> (BulkStream, BulkStream) {
         let (mut from, mut to) = self.open().await;
-        let (sent, got) = join(from.sender.send(pattern(CHUNK, 0)), to.receiver.next()).await;
-        assert_eq!((sent.unwrap(), got.unwrap()), ((), Some(pattern(CHUNK, 0))));
+        let (sent, received) = join(from.sender.send(pattern(CHUNK, 0)), to.receiver.next()).await;
+        assert_eq!((sent.unwrap(), received.unwrap()), ((), Some(pattern(CHUNK, 0))));
         (from, to)
     }
 
@@ -223,11 +223,11 @@ impl Pair {
             from.sender.finish().await.unwrap();
         };
         let receiving = async {
-            let mut got = Vec::new();
+            let mut received = Vec::new();
             loop {
                 match to.receiver.next().now_or_never().transpose().unwrap() {
-                    Some(Some(piece)) => got.push(piece),
-                    Some(None) => return got,
+                    Some(Some(piece)) => received.push(piece),
+                    Some(None) => return received,
                     None => tokio::task::yield_now().await,
                 }
             }
@@ -323,9 +323,9 @@ async fn flipped_bit_fails_only_its_transfer() {
     let (mut from, mut to) = pair.start_transfer().await;
     pair.relay.lock().fault = RelayFault::FlipOneBit;
 
-    let (_, got) = join(pair.flood(&mut from), pair.with_timeout(to.receiver.next())).await;
+    let (_, received) = join(pair.flood(&mut from), pair.with_timeout(to.receiver.next())).await;
 
-    assert!(got.unwrap_err().to_string().contains("record authentication failed"));
+    assert!(received.unwrap_err().to_string().contains("record authentication failed"));
     assert!(to.receiver.next().await.is_err(), "no data may follow a corrupt record");
     pair.transfer(&[CHUNK; 3]).await;
 }
@@ -357,8 +357,8 @@ async fn transfer_resumes_over_quic_after_tcp_reset() {
 
     for (seed, length) in [CHUNK, 5, 1 << 20].into_iter().enumerate() {
         let both = join(from.sender.send(pattern(length, seed)), to.receiver.next());
-        let (sent, got) = pair.with_timeout(both).await;
-        assert!((sent.unwrap(), got.unwrap()) == ((), Some(pattern(length, seed))));
+        let (sent, received) = pair.with_timeout(both).await;
+        assert!((sent.unwrap(), received.unwrap()) == ((), Some(pattern(length, seed))));
     }
     from.sender.finish().await.unwrap();
 
@@ -448,9 +448,9 @@ async fn quic_close_wakes_tcp_reader() {
     let [link, _] = pair.links();
 
     let closing = async { link.connection.close(code::CLOSED, b"") };
-    let (got, ()) = join(pair.with_timeout(to.receiver.next()), closing).await;
+    let (received, ()) = join(pair.with_timeout(to.receiver.next()), closing).await;
 
-    assert!(got.is_err());
+    assert!(received.is_err());
     assert!(from.sender.send(pattern(CHUNK, 0)).await.is_err());
 }
 
@@ -536,8 +536,8 @@ async fn server_dials_own_connection_to_send() {
     let _accepting = pair.sender.manager.tasks.spawn("accept", accepting.boxed());
     let ([_, link], (mut from, mut to)) = (pair.links(), pair.open().await);
     let mut one_more = async || {
-        let (sent, got) = join(to.sender.send(pattern(CHUNK, 3)), from.receiver.next()).await;
-        assert!((sent.unwrap(), got.unwrap()) == ((), Some(pattern(CHUNK, 3))));
+        let (sent, received) = join(to.sender.send(pattern(CHUNK, 3)), from.receiver.next()).await;
+        assert!((sent.unwrap(), received.unwrap()) == ((), Some(pattern(CHUNK, 3))));
         pair.until(|| link.tcp_pool.failures().is_some()).await;
     };
 

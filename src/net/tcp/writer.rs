@@ -43,7 +43,7 @@ pub(in crate::net) struct ReservedConnection(BulkTcpConnection);
 impl ReservedConnection {
     /// Returns the redirect marker to write on the QUIC stream.
     pub(in crate::net) const fn redirect_marker(&self) -> [u8; REDIRECT_MARKER_BYTES] {
-        encode_redirect(self.0.number)
+        encode_redirect(self.0.id)
     }
 }
 

@@ -219,7 +219,7 @@ impl AdminBackend {
         })
     }
 
-    fn replica(&self, node: NodeId, role: Role, holds: &ReplicaContents) -> Replica {
+    fn replica(&self, node: NodeId, role: Role, contents: &ReplicaContents) -> Replica {
         let peers = self.node.membership.gossip().peers();
         let peer = peers.iter().find(|peer| peer.node == node);
         let name = self.node.coordinator.peers().name_of(node);
@@ -227,9 +227,9 @@ impl AdminBackend {
         let zone = layout
             .and_then(|layout| layout.member(node).map(|member| member.zone.clone()))
             .unwrap_or_else(|| Zone::new("?"));
-        let (holding, stamp) = match holds {
-            ReplicaContents::Object(stamp) => (ReplicaContent::Object, Some(stamp)),
-            ReplicaContents::Deleted(stamp) => (ReplicaContent::Deleted, Some(stamp)),
+        let (holding, timestamp) = match contents {
+            ReplicaContents::Object(timestamp) => (ReplicaContent::Object, Some(timestamp)),
+            ReplicaContents::Deleted(timestamp) => (ReplicaContent::Deleted, Some(timestamp)),
             ReplicaContents::Nothing => (ReplicaContent::Nothing, None),
             ReplicaContents::Unknown(_) => (ReplicaContent::Unknown, None),
         };
@@ -240,7 +240,7 @@ impl AdminBackend {
             role,
             liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             holding,
-            stamp: stamp.map(format_timestamp),
+            stamp: timestamp.map(format_timestamp),
         }
     }
 }
@@ -269,9 +269,9 @@ fn saturating_u8(count: usize) -> u8 {
 }
 
 /// Formats an HLC timestamp so that the text sorts chronologically.
-pub(super) fn format_timestamp(stamp: &Stamp) -> String {
-    let (millis, count) = (stamp.time.millis(), stamp.time.0 & 0xffff);
-    format!("{millis:014}.{count:05}@{}", stamp.node.short())
+pub(super) fn format_timestamp(timestamp: &Stamp) -> String {
+    let (millis, count) = (timestamp.time.millis(), timestamp.time.0 & 0xffff);
+    format!("{millis:014}.{count:05}@{}", timestamp.node.short())
 }
 
 #[async_trait]
@@ -345,7 +345,7 @@ impl ClusterControl for AdminBackend {
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {
         let mut transfers = self.node.topology.transfers(&*self.current_layout()?).await;
-        self.hold_removed_nodes(&mut transfers).await;
+        self.withhold_power_off_advice(&mut transfers).await;
         Ok(transfers)
     }
 
@@ -375,8 +375,10 @@ impl ClusterControl for AdminBackend {
             .locate(&bucket, &key)
             .await
             .map_err(|error| self.catalog_error(error))?;
-        let replicas =
-            location.owners.iter().map(|(node, holds)| self.replica(*node, Role::Owner, holds));
+        let replicas = location
+            .owners
+            .iter()
+            .map(|(node, contents)| self.replica(*node, Role::Owner, contents));
         let not_queried = ReplicaContents::Unknown("fallback nodes are not queried".into());
         let fallbacks =
             location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &not_queried));
@@ -422,9 +424,14 @@ impl ClusterControl for AdminBackend {
     async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
         let bucket = self.bucket_record(name)?;
         let usage = self.node.catalog.usage_of(&bucket).await;
-        let (holds, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
+        let (current_usage, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
         let to_reencode = Some(self.node.catalog.reencoding_left(&bucket).await);
-        Ok(BucketInfo { holds, open_uploads, to_reencode, ..self.bucket_info(&bucket) })
+        Ok(BucketInfo {
+            holds: current_usage,
+            open_uploads,
+            to_reencode,
+            ..self.bucket_info(&bucket)
+        })
     }
 
     async fn set_bucket(
@@ -433,21 +440,20 @@ impl ClusterControl for AdminBackend {
         request: SetBucketRequest,
     ) -> Result<BucketInfo, AdminError> {
         let mut bucket = self.bucket_record(name)?;
-        let directory = &self.node.directory;
+        let registry = &self.node.directory;
         if let Some(class) = request.class {
             self.node.catalog.code_of(class, &bucket).map_err(|error| self.catalog_error(error))?;
-            let changed = directory.change_settings(&bucket, SettingsChange::Class(class)).await;
+            let changed = registry.change_settings(&bucket, SettingsChange::Class(class)).await;
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         let quota = bucket.settings.quota;
         let new_quota = updated_quota(quota, request.max_bytes, request.max_objects);
         if new_quota != quota {
-            let changed =
-                directory.change_settings(&bucket, SettingsChange::Quota(new_quota)).await;
+            let changed = registry.change_settings(&bucket, SettingsChange::Quota(new_quota)).await;
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         if let Some(level) = request.level {
-            let changed = directory.set_level(&bucket, level).await;
+            let changed = registry.set_level(&bucket, level).await;
             bucket = changed.map_err(|error| self.registry_error(error))?;
         }
         Ok(self.bucket_info(&bucket))

@@ -10,8 +10,8 @@ use crate::types::ByteCount;
 
 use super::health::disks::disk_problem;
 
-fn disk_error(disk_error: &DiskChangeError) -> AdminError {
-    let (kind, next) = match disk_error {
+fn disk_error(error: &DiskChangeError) -> AdminError {
+    let (kind, next) = match error {
         DiskChangeError::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
         DiskChangeError::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
         DiskChangeError::NotNamed(_) => {
@@ -21,9 +21,9 @@ fn disk_error(disk_error: &DiskChangeError) -> AdminError {
             ErrorKind::Conflict,
             "add a disk to node.disks and restart the node, or delete objects".to_owned(),
         ),
-        DiskChangeError::InUse(folder) => (
+        DiskChangeError::InUse(directory) => (
             ErrorKind::Conflict,
-            format!("retire the disk first: quorate disk retire {folder} --wait"),
+            format!("retire the disk first: quorate disk retire {directory} --wait"),
         ),
         DiskChangeError::StillThere(_) => (
             ErrorKind::Conflict,
@@ -38,7 +38,7 @@ fn disk_error(disk_error: &DiskChangeError) -> AdminError {
         ),
         DiskChangeError::Store(_) => (ErrorKind::Unavailable, "check the node's log".to_owned()),
     };
-    AdminError::new(kind, disk_error.to_string()).next(next)
+    AdminError::new(kind, error.to_string()).next(next)
 }
 
 fn disk_info(disk: DiskDetails) -> DiskInfo {
@@ -50,7 +50,7 @@ fn disk_info(disk: DiskDetails) -> DiskInfo {
         reason: disk.reason,
         total: disk.space.map(|space| ByteCount(space.total)),
         free: disk.space.map(|space| ByteCount(space.free)),
-        held: disk.figures.map(|figures| ByteCount(figures.live_bytes)),
+        held: disk.figures.map(|stats| ByteCount(stats.live_bytes)),
         extents_left: disk.extents_left,
     }
 }
@@ -66,7 +66,7 @@ impl Node {
             None => Ok(()),
             Some(DiskChange::Retire(disk)) => disks.retire(&name(&disk)).await,
             Some(DiskChange::Keep(disk)) => disks.keep(&name(&disk)).await,
-            Some(DiskChange::Replace(folder)) => disks.replace(&name(&folder)).await,
+            Some(DiskChange::Replace(directory)) => disks.replace(&name(&directory)).await,
         };
         changed.map_err(|error| disk_error(&error))?;
         // Publish the new state now, so that `quorate status` agrees with this response.

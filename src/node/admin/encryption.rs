@@ -14,8 +14,8 @@ use crate::registry::{NamedKey, Registry, RegistryError};
 use super::control::AdminBackend;
 
 /// Returns the cluster's encryption setting and all generations of its keys.
-fn report(directory: &Registry) -> EncryptionReport {
-    let keys = directory.named_keys();
+fn report(registry: &Registry) -> EncryptionReport {
+    let keys = registry.named_keys();
     let info = |(index, key): (usize, &NamedKey)| EncryptionKeyInfo {
         name: key.name.clone(),
         generation: key.generation,
@@ -24,7 +24,7 @@ fn report(directory: &Registry) -> EncryptionReport {
         is_newest: keys.get(index + 1).is_none_or(|next| next.name != key.name),
     };
     let keys = keys.iter().enumerate().map(info).collect();
-    EncryptionReport { encrypts_all: directory.encrypts_all(), keys }
+    EncryptionReport { encrypts_all: registry.encrypts_all(), keys }
 }
 
 /// Maximum number of buckets and nodes listed in one error message.
@@ -114,7 +114,7 @@ impl AdminBackend {
         &self,
         change: Option<EncryptionChange>,
     ) -> Result<EncryptionReport, AdminError> {
-        let directory = &self.node.directory;
+        let registry = &self.node.directory;
         let name = match &change {
             Some(
                 EncryptionChange::Create { name }
@@ -125,17 +125,17 @@ impl AdminBackend {
         };
         let changed = match change {
             None => Ok(()),
-            Some(EncryptionChange::EncryptAll(true)) => directory.encrypt_all().await,
-            Some(EncryptionChange::EncryptAll(false)) => directory.encrypt_as_asked().await,
-            Some(EncryptionChange::Create { name }) => directory.create_key(&name).await.map(drop),
-            Some(EncryptionChange::Rotate { name }) => directory.rotate_key(&name).await.map(drop),
+            Some(EncryptionChange::EncryptAll(true)) => registry.encrypt_all().await,
+            Some(EncryptionChange::EncryptAll(false)) => registry.encrypt_as_asked().await,
+            Some(EncryptionChange::Create { name }) => registry.create_key(&name).await.map(drop),
+            Some(EncryptionChange::Rotate { name }) => registry.rotate_key(&name).await.map(drop),
             Some(EncryptionChange::Retire { name, generation }) => {
                 let request = RetireRequest { name, generation, force: false };
                 return Ok(self.retire_generation(request).await?.encryption);
             }
         };
         match changed {
-            Ok(()) => Ok(report(directory)),
+            Ok(()) => Ok(report(registry)),
             Err(RegistryError::CredentialExists) => {
                 let message = format!("key '{name}' already exists");
                 let next = format!("quorate encryption rotate {name}");

@@ -30,25 +30,25 @@ impl Node {
         // unknown.
         let layout = self.membership.holder().current();
         let members = layout.iter().flat_map(|layout| layout.members());
-        let mut holders: BTreeSet<NodeId> = members.map(|member| member.node).collect();
+        let mut nodes: BTreeSet<NodeId> = members.map(|member| member.node).collect();
         // Skip non-members that are down: they may be former identities of nodes that lost their
         // data directories.
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
-        holders.extend(up.map(|peer| peer.node));
-        let responses = join_all(holders.into_iter().map(|holder| async move {
+        nodes.extend(up.map(|peer| peer.node));
+        let responses = join_all(nodes.into_iter().map(|node| async move {
             let clock = &*self.seams.clock;
-            let request = self.coordinator.kept_by(holder);
+            let request = self.coordinator.kept_by(node);
             let responses = timeout_at(clock, deadline_in(clock, RESPONSE_TIMEOUT), request).await;
-            (holder, responses.flatten())
+            (node, responses.flatten())
         }));
         let (mut hints, mut unresponsive) = (Vec::new(), Vec::new());
-        for (holder, targets) in responses.await {
+        for (node, targets) in responses.await {
             let Some(targets) = targets else {
-                unresponsive.push(name(holder));
+                unresponsive.push(name(node));
                 continue;
             };
             hints.extend(targets.into_iter().map(|(target, stats)| StoredHints {
-                kept_by: name(holder),
+                kept_by: name(node),
                 kept_for: name(target),
                 liveness: liveness(target),
                 rows: stats.rows,

@@ -47,11 +47,11 @@ impl AdminBackend {
                 Share::Unknown(_) => "unknown".to_owned(),
             },
         };
-        let extent = |ExtentPlacement { extent, owners }| ExtentInfo {
+        let extent = |ExtentPlacement { extent, owners: replicas }| ExtentInfo {
             id: extent.id.to_string(),
             bytes: extent.length,
             code: extent.code,
-            owners: owners.into_iter().map(share).collect(),
+            owners: replicas.into_iter().map(share).collect(),
         };
         BytesReport {
             bucket: query.bucket,

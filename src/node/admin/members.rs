@@ -79,7 +79,7 @@ impl AdminBackend {
 
     /// Converts a failed membership change into an admin API error with the next step.
     pub(super) fn topology_error(&self, error: TopologyError) -> AdminError {
-        let majority = self.node.step_to_restore_majority();
+        let majority_advice = self.node.step_to_restore_majority();
         let (kind, next) = match &error {
             TopologyError::Refused(_) => (ErrorKind::Invalid, "quorate layout show"),
             TopologyError::Dangerous(_) => (
@@ -95,7 +95,7 @@ impl AdminBackend {
             TopologyError::Overtaken => (ErrorKind::Conflict, "quorate layout show"),
         };
         let failure = self.admin_error(kind, &error);
-        match majority.filter(|_| kind == ErrorKind::Unavailable) {
+        match majority_advice.filter(|_| kind == ErrorKind::Unavailable) {
             Some(step) => failure.next(format!(
                 "a majority of the metadata voters is needed to change members: {step}. Then check with \
                  'quorate layout show' whether this change took effect"

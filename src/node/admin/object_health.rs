@@ -86,7 +86,7 @@ impl AdminBackend {
 
     /// Clears "safe to power off" while data is at risk, because a removed node's disks may hold
     /// the last replica of that data.
-    pub(super) async fn hold_removed_nodes(&self, transfers: &mut Transfers) {
+    pub(super) async fn withhold_power_off_advice(&self, transfers: &mut Transfers) {
         if !transfers.nodes.iter().any(|node| node.transfer.safe_to_power_off) {
             return;
         }

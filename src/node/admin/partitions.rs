@@ -34,11 +34,16 @@ impl Node {
                     .map(&mut index_of)
                     .collect()
             };
-            let owners = replicas_in(layout);
-            let goal = layout.course().goal.as_deref().map(replicas_in).filter(|it| *it != owners);
+            let replicas = replicas_in(layout);
+            let target_replicas =
+                layout.course().goal.as_deref().map(replicas_in).filter(|it| *it != replicas);
             let verified_at = verification_times.get(&partition).copied().flatten();
-            let proof_seconds = verified_at.map(|at| now.saturating_sub(at.millis()) / 1_000);
-            partitions.push(PartitionInfo { owners, goal, proof_seconds });
+            let verification_age = verified_at.map(|at| now.saturating_sub(at.millis()) / 1_000);
+            partitions.push(PartitionInfo {
+                owners: replicas,
+                goal: target_replicas,
+                proof_seconds: verification_age,
+            });
         }
         PartitionsReport { layout_version: layout.version().0, nodes, partitions }
     }

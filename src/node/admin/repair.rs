@@ -20,8 +20,8 @@ const UNVERIFIED_LISTED_MAX: usize = 100;
 
 impl Node {
     pub(super) fn redundancy(&self, inventory: &Inventory) -> Redundancy {
-        let fresh = self.repair.settings().fresh();
-        let summary = inventory.summary(self.seams.clock.wall().0, fresh);
+        let max_age = self.repair.settings().fresh();
+        let summary = inventory.summary(self.seams.clock.wall().0, max_age);
         Redundancy {
             partitions: summary.partitions,
             proven: summary.proven,
@@ -29,7 +29,7 @@ impl Node {
             short: summary.short,
             rows_missing: summary.rows_missing,
             oldest_proof_seconds: summary.oldest_proof_seconds,
-            fresh_seconds: fresh.as_secs(),
+            fresh_seconds: max_age.as_secs(),
         }
     }
 
@@ -53,14 +53,15 @@ impl Node {
         let name = |node: NodeId| name_of(&names, node);
         let layout = self.membership.holder().current();
         let members = layout.iter().flat_map(|layout| layout.members().iter());
-        let silent = members.map(|member| member.node);
-        let silent = silent.filter(|node| !inventory.nodes.contains_key(node)).map(name).collect();
+        let unresponsive = members.map(|member| member.node);
+        let unresponsive =
+            unresponsive.filter(|node| !inventory.nodes.contains_key(node)).map(name).collect();
         Ok(RepairReport {
             redundancy: self.redundancy(&inventory),
             interval_seconds: self.repair.settings().interval.as_secs(),
-            run: run(&inventory, now),
+            run: run_progress(&inventory, now),
             nodes: nodes(&inventory, &name),
-            silent,
+            silent: unresponsive,
             unproven: unverified_partitions(&inventory, now, self.repair.settings().fresh()),
         })
     }
@@ -89,7 +90,7 @@ impl Node {
     }
 }
 
-fn run(inventory: &Inventory, now: u64) -> Option<RepairRun> {
+fn run_progress(inventory: &Inventory, now: u64) -> Option<RepairRun> {
     let started = inventory.nodes.values().filter_map(|node| node.started).max()?;
     let since = |at: Option<HybridTime>| at.is_some_and(|at| at >= started);
     let partitions = || inventory.partitions.iter();
@@ -132,16 +133,16 @@ fn nodes(inventory: &Inventory, name: &dyn Fn(NodeId) -> String) -> Vec<RepairNo
 fn unverified_partitions(
     inventory: &Inventory,
     now: u64,
-    fresh: Duration,
+    max_age: Duration,
 ) -> Vec<UnverifiedPartition> {
     let age = |partition: &PartitionRedundancy| {
         partition.fully_proven_at.map(|at| now.saturating_sub(at.millis()) / 1_000)
     };
-    let behind = inventory.partitions.iter().filter(|partition| {
-        let is_verified = age(partition).is_some_and(|age| age <= fresh.as_secs());
+    let unverified = inventory.partitions.iter().filter(|partition| {
+        let is_verified = age(partition).is_some_and(|age| age <= max_age.as_secs());
         !is_verified || partition.rows_missing > 0
     });
-    behind
+    unverified
         .take(UNVERIFIED_LISTED_MAX)
         .map(|partition| UnverifiedPartition {
             partition: partition.partition.as_u32(),
@@ -157,7 +158,7 @@ fn unverified_partitions(
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::run;
+    use super::run_progress;
     use crate::causality::HybridTime;
     use crate::replication::{Inventory, NodeRepairStatus, PartitionRedundancy};
     use crate::ring::Partition;
@@ -185,8 +186,8 @@ mod tests {
         let repair = NodeRepairStatus { started: at(10), ..NodeRepairStatus::default() };
         let nodes = BTreeMap::from([(NodeId::from_bytes([1; 16]), repair)]);
 
-        let run = run(&Inventory { partitions, nodes }, 30_000).unwrap();
+        let progress = run_progress(&Inventory { partitions, nodes }, 30_000).unwrap();
 
-        assert_eq!((run.done, run.short, run.elapsed_seconds), (1, 1, 20));
+        assert_eq!((progress.done, progress.short, progress.elapsed_seconds), (1, 1, 20));
     }
 }

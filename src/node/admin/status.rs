@@ -55,13 +55,13 @@ fn count_zone_spread_partitions(layout: &Layout) -> usize {
             .collect();
         zones.len()
     };
-    let storing: Vec<NodeId> = layout
+    let storage_nodes: Vec<NodeId> = layout
         .members()
         .iter()
         .filter(|member| member.capacity.owns())
         .map(|member| member.node)
         .collect();
-    let wanted = zones(&storing).min(DEFAULT_REPLICATION_FACTOR);
+    let wanted = zones(&storage_nodes).min(DEFAULT_REPLICATION_FACTOR);
     layout
         .partitions()
         .iter()
@@ -113,26 +113,28 @@ impl Node {
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&peers, layout.as_deref());
         let mut findings = self.node_findings(&peers, &nodes);
-        let reach = layout.as_deref().map(|layout| self.quorum_availability(layout, &peers));
+        let availability = layout.as_deref().map(|layout| self.quorum_availability(layout, &peers));
         let name = |id: NodeId| {
             let node = nodes.iter().find(|node| node.node_id == id);
             node.map_or_else(|| id.short(), |node| node.name.clone())
         };
-        let without_quorum = reach.as_ref().map(|reach| reach.named(&name)).unwrap_or_default();
-        match &reach {
+        let without_quorum =
+            availability.as_ref().map(|availability| availability.named(&name)).unwrap_or_default();
+        match &availability {
             None => findings.insert(0, no_layout_finding(&self.settings.name, &peers)),
-            Some(reach) => findings.extend(reach.findings(&without_quorum)),
+            Some(availability) => findings.extend(availability.findings(&without_quorum)),
         }
         let local_node = self.coordinator.site().node;
         findings.extend(layout.as_deref().and_then(|layout| removed_finding(layout, local_node)));
-        let situation = FailureState::of(&nodes, layout.as_deref());
-        findings
-            .extend(situation.findings(&|node| self.holds_last_replica(layout.as_deref(), node)));
+        let failure_state = FailureState::of(&nodes, layout.as_deref());
+        findings.extend(
+            failure_state.findings(&|node| self.holds_last_replica(layout.as_deref(), node)),
+        );
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
         findings.extend(plan.as_ref().and_then(stalled_plan));
         let mut health =
-            health(&nodes, layout.as_deref().zip(reach.as_ref()), findings, repair_health);
-        situation.adapt(&mut health.findings);
+            health(&nodes, layout.as_deref().zip(availability.as_ref()), findings, repair_health);
+        failure_state.adapt_next_steps(&mut health.findings);
         let next = health.findings.first().map(|finding| finding.next.clone());
         ClusterStatus {
             health,
@@ -180,9 +182,9 @@ impl Node {
                 layout.map_or(MemberState::Member, |layout| state_of_member(layout, member.node)),
             ..self.unlisted_status(member)
         }));
-        if let Some(owns) = layout.map(replica_shares) {
+        if let Some(shares) = layout.map(replica_shares) {
             for node in &mut nodes {
-                node.owns = Some(owns.get(&node.node_id).copied().unwrap_or(0.0));
+                node.owns = Some(shares.get(&node.node_id).copied().unwrap_or(0.0));
             }
         }
         nodes.sort_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
@@ -264,9 +266,9 @@ impl Node {
     /// Reports how `layout` distributes the partitions across the nodes.
     pub(super) fn ring_report(&self, layout: &Layout) -> RingReport {
         let report = layout.report();
-        let copies = layout.copies_report(DEFAULT_REPLICATION_FACTOR);
+        let replica_report = layout.copies_report(DEFAULT_REPLICATION_FACTOR);
         let names = self.names();
-        let owns = replica_shares(layout);
+        let shares = replica_shares(layout);
         let clamp = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let total: f64 = report.nodes.iter().map(|node| node.fair).sum();
         let mut nodes: Vec<RingNode> = report
@@ -278,7 +280,7 @@ impl Node {
                 zone: node.zone.clone(),
                 capacity: capacity_bytes(node.capacity),
                 partitions: clamp(node.partitions),
-                owns: owns.get(&node.node).copied().unwrap_or(0.0),
+                owns: shares.get(&node.node).copied().unwrap_or(0.0),
                 fair: if total > 0.0 { node.fair / total } else { 0.0 },
                 scatter_width: clamp(node.scatter_width),
             })
@@ -289,7 +291,7 @@ impl Node {
             partitions: layout.partitions().get(),
             n: u8::try_from(DEFAULT_REPLICATION_FACTOR.min(layout.storage_nodes()))
                 .unwrap_or(u8::MAX),
-            balance: copies.balance,
+            balance: replica_report.balance,
             zone_spread: clamp(count_zone_spread_partitions(layout)),
             nodes,
         }
@@ -311,11 +313,11 @@ fn state_of_member(layout: &Layout, node: NodeId) -> MemberState {
 /// Returns the membership state of `peer`. If this node has no layout, the state is inferred from
 /// the layout versions that its peers publish.
 fn member_state(peer: &PeerState, layout: Option<&Layout>, peers: &[PeerState]) -> MemberState {
-    let has_none = || fact(peer, facts::LAYOUT).is_none_or(|version| version == "0");
+    let has_no_layout = || fact(peer, facts::LAYOUT).is_none_or(|version| version == "0");
     match layout {
         Some(layout) if layout.member(peer.node).is_some() => state_of_member(layout, peer.node),
         Some(layout) if is_removed(layout, peer) => MemberState::Removed,
-        None if !any_peer_has_layout(peers) || !has_none() => MemberState::Member,
+        None if !any_peer_has_layout(peers) || !has_no_layout() => MemberState::Member,
         _ => MemberState::Waiting,
     }
 }
@@ -338,9 +340,9 @@ fn health(
     let mut parts = vec![format!("{up}/{} nodes up", members().count())];
     match layout {
         None => parts.push("no layout yet".to_owned()),
-        Some((layout, reach)) => {
+        Some((layout, availability)) => {
             let partitions = layout.partitions().get();
-            let served = partitions as usize - reach.unwritable.count();
+            let served = partitions as usize - availability.unwritable.count();
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
             parts.push(format!("layout version {}", layout.version().0));
         }

@@ -23,13 +23,13 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of samples retained, which covers one hour.
 const SAMPLES_MAX: usize = 360;
 /// The gossip key under which a node publishes the counts of its last interval.
-const TRAFFIC_FACT: &str = "traffic";
+const TRAFFIC_GOSSIP_KEY: &str = "traffic";
 
 /// Request and byte counts, either since startup or for one interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TrafficCounts {
     requests: u64,
-    refused: u64,
+    rejected: u64,
     failed: u64,
     bytes_in: u64,
     bytes_out: u64,
@@ -53,7 +53,7 @@ impl TrafficCounts {
         match name {
             "quorate_s3_requests_total" | "quorate_kv_requests_total" => {
                 self.requests += count();
-                self.refused += if has("4xx") { count() } else { 0 };
+                self.rejected += if has("4xx") { count() } else { 0 };
                 self.failed += if has("5xx") { count() } else { 0 };
             }
             "quorate_s3_bytes_in_total" => self.bytes_in += count(),
@@ -69,25 +69,27 @@ impl TrafficCounts {
     }
 
     /// Returns all counters in the order in which they are published.
-    fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
-        let Self { requests, refused, failed, bytes_in, bytes_out, within } = self;
-        [requests, refused, failed, bytes_in, bytes_out].into_iter().chain(within)
+    fn counters_mut(&mut self) -> impl Iterator<Item = &mut u64> {
+        let Self { requests, rejected, failed, bytes_in, bytes_out, within } = self;
+        [requests, rejected, failed, bytes_in, bytes_out].into_iter().chain(within)
     }
 
     fn combined(mut self, mut other: Self, by: fn(u64, u64) -> u64) -> Self {
-        self.numbers().zip(other.numbers()).for_each(|(own, other)| *own = by(*own, *other));
+        self.counters_mut()
+            .zip(other.counters_mut())
+            .for_each(|(own, other)| *own = by(*own, *other));
         self
     }
 
-    fn to_fact(mut self) -> String {
-        self.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
+    fn to_gossip_value(mut self) -> String {
+        self.counters_mut().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
     }
 
     /// Parses a published value, or returns `None` if it is malformed. Trailing numbers that a
     /// later release may add are ignored.
-    fn from_fact(value: &str) -> Option<Self> {
+    fn from_gossip_value(value: &str) -> Option<Self> {
         let (mut counts, mut words) = (Self::default(), value.split(' '));
-        for number in counts.numbers() {
+        for number in counts.counters_mut() {
             *number = words.next()?.parse().ok()?;
         }
         Some(counts)
@@ -114,13 +116,13 @@ impl TrafficCounts {
     }
 
     fn sample(self, at: UnixMillis) -> TrafficSample {
-        let Self { requests, refused, failed, bytes_in, bytes_out, .. } = self;
+        let Self { requests, rejected, failed, bytes_in, bytes_out, .. } = self;
         let (p50_seconds, p99_seconds) = (self.quantile(0.5), self.quantile(0.99));
         let unix_ms = at.0;
         TrafficSample {
             unix_ms,
             requests,
-            refused,
+            refused: rejected,
             failed,
             bytes_in,
             bytes_out,
@@ -133,7 +135,10 @@ impl TrafficCounts {
 /// Returns whether `peer` reports no client traffic in its last interval. A peer that reports
 /// nothing is not considered idle.
 pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
-    let counts = peer.facts.get(TRAFFIC_FACT).and_then(|value| TrafficCounts::from_fact(value));
+    let counts = peer
+        .facts
+        .get(TRAFFIC_GOSSIP_KEY)
+        .and_then(|value| TrafficCounts::from_gossip_value(value));
     counts.is_some_and(|counts| counts == TrafficCounts::default())
 }
 
@@ -178,11 +183,12 @@ impl Sampler {
         let now = TrafficCounts::now();
         let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
         let (gossip, me) = (node.membership.gossip(), node.coordinator.site().node);
-        gossip.publish(TRAFFIC_FACT, own.to_fact());
+        gossip.publish(TRAFFIC_GOSSIP_KEY, own.to_gossip_value());
         let peers = gossip.peers();
         let others = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
-        let published =
-            others.filter_map(|peer| TrafficCounts::from_fact(peer.facts.get(TRAFFIC_FACT)?));
+        let published = others.filter_map(|peer| {
+            TrafficCounts::from_gossip_value(peer.facts.get(TRAFFIC_GOSSIP_KEY)?)
+        });
         let all = published.fold(own, |sum, counts| sum.combined(counts, u64::saturating_add));
         let mut samples = self.traffic.0.lock();
         if samples.len() >= SAMPLES_MAX {
@@ -195,7 +201,7 @@ impl Sampler {
 
 #[cfg(test)]
 mod tests {
-    use super::{Liveness, PeerState, TRAFFIC_FACT, TrafficCounts, is_idle};
+    use super::{Liveness, PeerState, TRAFFIC_GOSSIP_KEY, TrafficCounts, is_idle};
     use crate::types::NodeId;
 
     /// Returns the counts of 100 requests: 80 took between 1 and 2.5 ms, and 20 between 50 and 100
@@ -203,18 +209,21 @@ mod tests {
     fn example() -> TrafficCounts {
         let mut within = [100; 16];
         within[..8].copy_from_slice(&[0, 0, 0, 80, 80, 80, 80, 80]);
-        TrafficCounts { requests: 100, refused: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
+        TrafficCounts { requests: 100, rejected: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
     }
 
     #[test]
     fn published_counts_round_trip_and_malformed_ones_are_rejected() {
-        assert_eq!(TrafficCounts::from_fact(&example().to_fact()), Some(example()));
+        assert_eq!(TrafficCounts::from_gossip_value(&example().to_gossip_value()), Some(example()));
         assert_eq!(
-            TrafficCounts::from_fact(&format!("{} 5", example().to_fact())),
+            TrafficCounts::from_gossip_value(&format!("{} 5", example().to_gossip_value())),
             Some(example())
         );
-        assert_eq!(TrafficCounts::from_fact("1 2 3"), None);
-        assert_eq!(TrafficCounts::from_fact(&example().to_fact().replace('7', "-7")), None);
+        assert_eq!(TrafficCounts::from_gossip_value("1 2 3"), None);
+        assert_eq!(
+            TrafficCounts::from_gossip_value(&example().to_gossip_value().replace('7', "-7")),
+            None
+        );
     }
 
     #[test]
@@ -225,7 +234,7 @@ mod tests {
             peer_address: ([127, 0, 0, 1], 1).into(),
             liveness: Liveness::Up,
             facts: counts
-                .map(|counts| (TRAFFIC_FACT.to_owned(), counts.to_fact()))
+                .map(|counts| (TRAFFIC_GOSSIP_KEY.to_owned(), counts.to_gossip_value()))
                 .into_iter()
                 .collect(),
         };

@@ -49,7 +49,7 @@ impl Config {
         self.check_names(&mut faults);
         self.check_addresses(&mut faults);
         self.check_tls(&mut faults);
-        self.check_amounts(&mut faults);
+        self.check_numeric_limits(&mut faults);
         match faults.0.is_empty() {
             true => Ok(()),
             false => Err(ConfigError::Unusable(faults.0)),
@@ -60,12 +60,12 @@ impl Config {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_valid_name =
             |name: &str| (1..=64).contains(&name.len()) && name.chars().all(is_allowed);
-        let form = "must consist of 1 to 64 letters, digits, '-', '_' or '.'";
+        let name_rule = "must consist of 1 to 64 letters, digits, '-', '_' or '.'";
         if !is_valid_name(&self.node.name) {
-            faults.add("node.name", form);
+            faults.add("node.name", name_rule);
         }
         if !is_valid_name(&self.node.zone) {
-            faults.add("node.zone", form);
+            faults.add("node.zone", name_rule);
         }
         if self.node.data_dir.as_os_str().is_empty() {
             faults.add("node.data_dir", "must not be empty");
@@ -94,7 +94,7 @@ impl Config {
             faults.add("admin.token", "must not contain line breaks or other control characters");
         }
         if !self.s3.region.as_deref().is_none_or(is_valid_name) {
-            faults.add("s3.region", form);
+            faults.add("s3.region", name_rule);
         }
         if let Some(reason) = log_filter::fault(&self.log.filter) {
             faults.add("log.filter", reason);
@@ -170,7 +170,7 @@ impl Config {
         }
     }
 
-    fn check_amounts(&self, faults: &mut Faults) {
+    fn check_numeric_limits(&self, faults: &mut Faults) {
         let (partitions, store) = (self.cluster.partitions, &self.store);
         let is_valid = partitions.is_power_of_two() && partitions <= PARTITIONS_MAX;
         let reason = format!("{partitions} is not a power of two between 1 and {PARTITIONS_MAX}");
@@ -190,8 +190,8 @@ impl Config {
                 format!("must be at most {MEMBERS_MAX}, the maximum cluster size"),
             );
         }
-        let stale_enough = self.cluster.auth_stale_max >= AUTH_STALE_MIN;
-        if !stale_enough {
+        let is_stale_max_valid = self.cluster.auth_stale_max >= AUTH_STALE_MIN;
+        if !is_stale_max_valid {
             faults.add(
                 "cluster.auth_stale_max",
                 "must be at least 1m, because a node synchronizes with the members one at a \
@@ -231,8 +231,8 @@ impl Config {
                  finish";
             faults.add("store.read_grace", reason);
         }
-        let enough = limits.request_deadline >= Duration::from_secs(1);
-        if !enough {
+        let is_deadline_valid = limits.request_deadline >= Duration::from_secs(1);
+        if !is_deadline_valid {
             faults.add("limits.request_deadline", "must be at least 1s");
         }
         if self.s3.lifecycle_day < Duration::from_secs(1) {

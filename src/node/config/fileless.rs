@@ -30,19 +30,19 @@ pub struct StartingUser<'a> {
 }
 
 impl Config {
-    /// Builds the configuration from the defaults of `fileless` and the variables in `environment`.
+    /// Builds the configuration from the defaults of `mode` and the variables in `environment`.
     ///
     /// # Errors
     /// Returns a [`ConfigError`] that names the invalid variable.
     pub fn without_file(
-        fileless: FilelessMode,
-        starter: StartingUser<'_>,
+        mode: FilelessMode,
+        user_info: StartingUser<'_>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let environment: Vec<(String, String)> = environment.collect();
         let has_peers =
             |(name, value): &(String, String)| name == PEERS && !value.trim().is_empty();
-        let mut defaults = fileless.defaults(starter);
+        let mut defaults = mode.defaults(user_info);
         if !environment.iter().any(has_peers) {
             defaults.push(("QUORATE_CLUSTER__EXPECT", "1".to_owned()));
         }
@@ -53,7 +53,7 @@ impl Config {
 
 impl FilelessMode {
     /// Returns the defaults that differ from those of a configuration file.
-    fn defaults(self, starter: StartingUser<'_>) -> Vec<(&'static str, String)> {
+    fn defaults(self, user_info: StartingUser<'_>) -> Vec<(&'static str, String)> {
         let mut defaults: Vec<(&'static str, String)> = Vec::new();
         let mut set = |variable, value: &str| defaults.push((variable, value.to_owned()));
         if self == Self::Dev {
@@ -67,11 +67,11 @@ impl FilelessMode {
             set("QUORATE_LOG__FILTER", "warn");
         }
         let directory = match self {
-            Self::Server if starter.is_root => None,
+            Self::Server if user_info.is_root => None,
             Self::Server => Some("quorate"),
             Self::Dev => Some("quorate-dev"),
         };
-        if let (Some(directory), Some(home)) = (directory, starter.home.and_then(Path::to_str)) {
+        if let (Some(directory), Some(home)) = (directory, user_info.home.and_then(Path::to_str)) {
             let data = Path::new(home).join(".local/share").join(directory);
             set("QUORATE_NODE__DATA_DIR", &data.to_string_lossy());
         }
@@ -86,17 +86,17 @@ mod tests {
     use super::{FilelessMode, StartingUser};
     use crate::node::config::Config;
 
-    fn config(fileless: FilelessMode, user: &str, variables: &[(&str, &str)]) -> Config {
+    fn config(mode: FilelessMode, user: &str, variables: &[(&str, &str)]) -> Config {
         let home = Some(Path::new("/home/ada"));
-        let starter = StartingUser { is_root: user == "root", home };
+        let user_info = StartingUser { is_root: user == "root", home };
         let variables =
             variables.iter().map(|(variable, value)| ((*variable).into(), (*value).into()));
-        Config::without_file(fileless, starter, variables).unwrap()
+        Config::without_file(mode, user_info, variables).unwrap()
     }
 
     #[test]
     fn default_data_directory_depends_on_the_user() {
-        let directory = |fileless, user| config(fileless, user, &[]).node.data_dir;
+        let directory = |mode, user| config(mode, user, &[]).node.data_dir;
 
         assert_eq!(directory(FilelessMode::Server, "root"), Path::new("/var/lib/quorate"));
         assert_eq!(

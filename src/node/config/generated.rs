@@ -112,21 +112,22 @@ pub struct CompletedConfig {
 }
 
 impl Config {
-    /// Fills in the unset values that a node can generate or derive. `machine` is the host name.
+    /// Fills in the unset values that a node can generate or derive. `host_name` is the host name.
     ///
     /// # Errors
     /// Returns a [`GeneratedSettingsError`] if the data directory conflicts with the configuration or cannot be
     /// read.
     pub fn complete(
         mut self,
-        machine: &str,
+        host_name: &str,
         entropy: &dyn Entropy,
     ) -> Result<CompletedConfig, GeneratedSettingsError> {
         let directory = self.node.data_dir.clone();
         let stored = GeneratedSettings::read(&directory)?;
         let mut settings = stored.clone();
         if self.node.name.is_empty() {
-            self.node.name = settings.name.get_or_insert_with(|| valid_name(machine)).clone();
+            self.node.name =
+                settings.name.get_or_insert_with(|| sanitize_node_name(host_name)).clone();
         }
         let stored_previous = settings.previous_cluster_secret.clone().map(Secret::new);
         self.cluster.previous_secret = self.cluster.previous_secret.take().or(stored_previous);
@@ -206,7 +207,7 @@ impl GeneratedSettings {
         Ok([settings.cluster_secret, settings.previous_cluster_secret]
             .iter()
             .flatten()
-            .any(|text| is_text_of(text, secret)))
+            .any(|text| matches_secret(text, secret)))
     }
 
     /// Generates a new secret in `directory`, and stores `current` as the previous one.
@@ -216,7 +217,7 @@ impl GeneratedSettings {
         entropy: &dyn Entropy,
     ) -> Result<(), GeneratedSettingsError> {
         let mut settings = Self::read(directory)?;
-        if !settings.cluster_secret.as_ref().is_some_and(|text| is_text_of(text, current)) {
+        if !settings.cluster_secret.as_ref().is_some_and(|text| matches_secret(text, current)) {
             return Err(GeneratedSettingsError::NotGenerated(directory.join(FILE)));
         }
         settings.previous_cluster_secret =
@@ -232,7 +233,7 @@ impl GeneratedSettings {
         let before = Self::read(directory)?;
         let mut settings = before.clone();
         for stored in [&mut settings.cluster_secret, &mut settings.previous_cluster_secret] {
-            stored.take_if(|text| is_text_of(text, secret));
+            stored.take_if(|text| matches_secret(text, secret));
         }
         if settings == before {
             return Ok(false);
@@ -272,7 +273,7 @@ pub(in crate::node) fn derived_admin_token(secret: &ClusterSecret) -> String {
     hex::encode(secret.derive("admin token"))
 }
 
-fn is_text_of(text: &str, secret: &ClusterSecret) -> bool {
+fn matches_secret(text: &str, secret: &ClusterSecret) -> bool {
     ClusterSecret::parse(text)
         .is_ok_and(|parsed| parsed.derive("comparison") == secret.derive("comparison"))
 }
@@ -282,9 +283,9 @@ fn is_absent(error: &io::Error) -> bool {
 }
 
 /// Converts a host name into a valid node name.
-fn valid_name(machine: &str) -> String {
+fn sanitize_node_name(host_name: &str) -> String {
     let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
-    let name: String = machine.chars().map(sanitize).take(NAME_MAX).collect();
+    let name: String = host_name.chars().map(sanitize).take(NAME_MAX).collect();
     match name.trim_matches(['-', '.']) {
         "" => "node".to_owned(),
         name => name.to_owned(),
@@ -295,7 +296,7 @@ fn valid_name(machine: &str) -> String {
 mod tests {
     use std::path::Path;
 
-    use super::{CompletedConfig, FILE, GeneratedSettingsError, LEGACY_FILE, valid_name};
+    use super::{CompletedConfig, FILE, GeneratedSettingsError, LEGACY_FILE, sanitize_node_name};
     use crate::env::OsEntropy;
     use crate::node::config::{Config, Secret};
 
@@ -388,14 +389,14 @@ mod tests {
 
     #[test]
     fn host_name_is_converted_to_a_valid_node_name() {
-        for (machine, name) in [
+        for (host_name, name) in [
             ("4f1d2c3b4a59", "4f1d2c3b4a59"),
             ("ada's laptop", "ada-s-laptop"),
             ("(none)", "none"),
             ("", "node"),
         ] {
-            assert_eq!(valid_name(machine), name);
+            assert_eq!(sanitize_node_name(host_name), name);
         }
-        assert_eq!(valid_name(&"x".repeat(200)).len(), 64);
+        assert_eq!(sanitize_node_name(&"x".repeat(200)).len(), 64);
     }
 }

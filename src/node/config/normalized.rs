@@ -138,11 +138,11 @@ mod tests {
         config.admin.listen = "0.0.0.0:9001".parse().unwrap();
         config.admin.token = Some(Secret::new("0123456789abcdef"));
 
-        let understood = config.understood();
+        let settings = config.understood();
 
         let text = |(key, value): &(&str, String)| format!("{key} = {value}");
         assert_eq!(
-            understood.iter().map(text).collect::<Vec<_>>(),
+            settings.iter().map(text).collect::<Vec<_>>(),
             [
                 "node.capacity = 1.8 TiB (2000000000000 bytes)",
                 "admin.listen = 0.0.0.0:9001 (all addresses of this machine)"

@@ -148,10 +148,8 @@ impl InitialResources {
             (None, Some(secret)) => return Err(incomplete(&secret, &ID)),
             (Some(id), Some(secret)) => Some(credential(id, secret)?),
         };
-        let buckets = BUCKETS
-            .read(&environment)?
-            .map(|variable_value| buckets(&variable_value))
-            .transpose()?;
+        let buckets =
+            BUCKETS.read(&environment)?.map(|variables| buckets(&variables)).transpose()?;
         Ok(Self { root, buckets: buckets.unwrap_or_default(), encrypts_all: false })
     }
 }
@@ -194,8 +192,8 @@ impl VariableNames {
         let mut missing = None;
         for name in [self.minio].into_iter().chain(self.deprecated) {
             match value_from_file(environment, name) {
-                Ok(Some(variable_value)) if !variable_value.value.is_empty() => {
-                    return Ok(Some(variable_value));
+                Ok(Some(found)) if !found.value.is_empty() => {
+                    return Ok(Some(found));
                 }
                 Ok(_) => {}
                 Err(InitialResourcesError::Unreadable { variable, path, source })
@@ -272,24 +270,24 @@ fn credential(
 
 /// Parses bucket names separated by commas, semicolons or white space. A name may be followed by a
 /// colon and a MinIO access policy, which must be `none` or `private`.
-fn buckets(variable_value: &VariableValue) -> Result<Vec<BucketName>, InitialResourcesError> {
-    let refused = |reason: String| InitialResourcesError::Refused {
-        variable: variable_value.variable.clone(),
+fn buckets(setting: &VariableValue) -> Result<Vec<BucketName>, InitialResourcesError> {
+    let invalid = |reason: String| InitialResourcesError::Refused {
+        variable: setting.variable.clone(),
         reason,
     };
     let mut found = Vec::new();
-    let items = variable_value.value.split([',', ';', ' ', '\t', '\n', '\r']);
+    let items = setting.value.split([',', ';', ' ', '\t', '\n', '\r']);
     for item in items.filter(|item| !item.is_empty()) {
         let (name, policy) = item.split_once(':').unwrap_or((item, "none"));
         if !matches!(policy, "none" | "private") {
-            return Err(refused(format!(
+            return Err(invalid(format!(
                 "'{item}': initial buckets are always private; specify '{name}', and grant \
                  access with a bucket policy"
             )));
         }
         let name: BucketName = name
             .parse()
-            .map_err(|error: crate::registry::InvalidBucketName| refused(error.to_string()))?;
+            .map_err(|error: crate::registry::InvalidBucketName| invalid(error.to_string()))?;
         if !found.contains(&name) {
             found.push(name);
         }
@@ -309,26 +307,26 @@ mod tests {
 
     #[test]
     fn minio_variables_are_parsed() {
-        let variable_value = [
+        let variables = [
             ("MINIO_ROOT_USER", "minioadmin"),
             ("MINIO_ROOT_PASSWORD", "12345678"),
             ("MINIO_DEFAULT_BUCKETS", "one:none, two;three\nfour two"),
         ];
 
-        let beginning = read(&variable_value).unwrap();
+        let resources = read(&variables).unwrap();
 
-        let root = beginning.root.unwrap();
+        let root = resources.root.unwrap();
         assert_eq!(root.access_key_id, "minioadmin");
         assert_eq!(root.secret_access_key.reveal(), "12345678");
-        let names: Vec<&str> = beginning.buckets.iter().map(|name| name.as_str()).collect();
+        let names: Vec<&str> = resources.buckets.iter().map(|name| name.as_str()).collect();
         assert_eq!(names, ["one", "two", "three", "four"]);
     }
 
     #[test]
     fn empty_variables_count_as_unset() {
-        let variable_value = [("QUORATE_ROOT_ACCESS_KEY_ID", ""), ("QUORATE_BUCKETS", " ")];
+        let variables = [("QUORATE_ROOT_ACCESS_KEY_ID", ""), ("QUORATE_BUCKETS", " ")];
 
-        assert_eq!(read(&variable_value).unwrap(), InitialResources::default());
+        assert_eq!(read(&variables).unwrap(), InitialResources::default());
     }
 
     #[test]
@@ -336,11 +334,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("password");
         std::fs::write(&file, "long enough\n").unwrap();
-        let variable_value =
+        let read_with_file =
             |file: &str| read(&[("MINIO_ROOT_USER", "ada"), ("MINIO_ROOT_PASSWORD_FILE", file)]);
 
-        let root = variable_value(file.to_str().unwrap()).unwrap().root.unwrap();
-        let missing = variable_value("/nowhere/password").unwrap_err();
+        let root = read_with_file(file.to_str().unwrap()).unwrap().root.unwrap();
+        let missing = read_with_file("/nowhere/password").unwrap_err();
 
         assert_eq!(root.secret_access_key.reveal(), "long enough");
         assert!(missing.starts_with("MINIO_ROOT_PASSWORD_FILE: cannot read '/nowhere/password'"));
@@ -349,7 +347,7 @@ mod tests {
     #[test]
     fn invalid_value_is_rejected_with_its_variable() {
         let (id, secret) = ("QUORATE_ROOT_ACCESS_KEY_ID", "QUORATE_ROOT_SECRET_ACCESS_KEY");
-        for (variable_value, words) in [
+        for (variables, words) in [
             (&[(id, "ada")][..], "QUORATE_ROOT_ACCESS_KEY_ID is set and QUORATE_ROOT_SECRET"),
             (&[("MINIO_ROOT_PASSWORD", "12345678")], "MINIO_ROOT_USER is not"),
             (&[(id, "ada"), (secret, "short")], "at least 8 characters"),
@@ -357,8 +355,8 @@ mod tests {
             (&[("QUORATE_BUCKETS", "ok,No_Good")], "QUORATE_BUCKETS: "),
             (&[("MINIO_DEFAULT_BUCKETS", "site:public")], "'site:public'"),
         ] {
-            let refused = read(variable_value).unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            let error = read(variables).unwrap_err();
+            assert!(error.contains(words), "{error}");
         }
     }
 }

@@ -34,11 +34,11 @@ fn valid_config() -> Config {
 
 #[test]
 fn bulk_tcp_is_used_unless_disabled_or_the_port_is_taken() {
-    let has_pipes = |variable| load("", &[variable]).unwrap().has_pipes();
+    let uses_tcp = |variable| load("", &[variable]).unwrap().has_pipes();
 
-    assert!(has_pipes(("QUORATE_PEER__LISTEN", "0.0.0.0:9012")));
-    assert!(!has_pipes(("QUORATE_PEER__LISTEN", "127.0.0.1:9000")));
-    assert!(!has_pipes(("QUORATE_PEER__TCP", "false")));
+    assert!(uses_tcp(("QUORATE_PEER__LISTEN", "0.0.0.0:9012")));
+    assert!(!uses_tcp(("QUORATE_PEER__LISTEN", "127.0.0.1:9000")));
+    assert!(!uses_tcp(("QUORATE_PEER__TCP", "false")));
 }
 
 #[test]

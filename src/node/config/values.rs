@@ -36,7 +36,7 @@ impl fmt::Debug for Secret {
 
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        StringOrNumber::deserialize(deserializer).map(|written| Self(written.0))
+        StringOrNumber::deserialize(deserializer).map(|text| Self(text.0))
     }
 }
 
@@ -125,8 +125,8 @@ where
 
 /// Deserializes `true` or `false`, with or without quotes.
 pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    let written = toml::Value::deserialize(deserializer)?;
-    let flag = written.as_bool().or_else(|| written.as_str()?.trim().parse().ok());
+    let value = toml::Value::deserialize(deserializer)?;
+    let flag = value.as_bool().or_else(|| value.as_str()?.trim().parse().ok());
     flag.ok_or_else(|| de::Error::custom("expected true or false"))
 }
 
@@ -323,8 +323,8 @@ pub(super) mod log_filter {
     pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<String, D::Error> {
-        let written = StringOrNumber::deserialize(deserializer)?.0;
-        let directives = written.split(',').map(|directive| {
+        let text = StringOrNumber::deserialize(deserializer)?.0;
+        let directives = text.split(',').map(|directive| {
             let (target, level) = match directive.rsplit_once('=') {
                 Some((target, level)) => (format!("{}=", target.trim()), level),
                 None => (String::new(), directive),

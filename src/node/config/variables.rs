@@ -45,8 +45,10 @@ const EDIT_DISTANCE_MAX: usize = 2;
 pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(), ConfigError> {
     let Some(name) = variable.strip_prefix(PREFIX) else { return Ok(()) };
     let Some((section, key)) = name.split_once("__") else {
-        return match meant(name) {
-            Some(meant) => Err(ConfigError::Misspelt { variable: variable.to_owned(), meant }),
+        return match suggest_variable(name) {
+            Some(suggestion) => {
+                Err(ConfigError::Misspelt { variable: variable.to_owned(), meant: suggestion })
+            }
             None => Ok(()),
         };
     };
@@ -81,7 +83,7 @@ pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(),
 
 /// Returns the variables that the unknown `name` was probably intended to be. The recognized
 /// mistakes are a single underscore, a missing section and a typo.
-fn meant(name: &str) -> Option<String> {
+fn suggest_variable(name: &str) -> Option<String> {
     if NON_CONFIG_VARIABLES.contains(&name) {
         return None;
     }
@@ -91,12 +93,12 @@ fn meant(name: &str) -> Option<String> {
             keys_of(section).unwrap_or_default().iter().map(move |key| (*section, *key))
         })
         .collect();
-    let written = name.to_ascii_lowercase();
-    let spelt = |(section, key): &(&str, &str)| {
+    let misspelled = name.to_ascii_lowercase();
+    let variable_name = |(section, key): &(&str, &str)| {
         format!("{PREFIX}{}__{}", section.to_ascii_uppercase(), key.to_ascii_uppercase())
     };
     let without_section: Vec<String> =
-        settings.iter().filter(|(_, key)| *key == written).map(spelt).collect();
+        settings.iter().filter(|(_, key)| *key == misspelled).map(variable_name).collect();
     if !without_section.is_empty() {
         return Some(without_section.join(" or "));
     }
@@ -106,22 +108,24 @@ fn meant(name: &str) -> Option<String> {
     settings
         .iter()
         .map(|setting| {
-            (format!("{}_{}", setting.0, setting.1).to_ascii_lowercase(), spelt(setting))
+            (format!("{}_{}", setting.0, setting.1).to_ascii_lowercase(), variable_name(setting))
         })
         .chain(others)
-        .map(|(candidate, spelt)| (strsim::damerau_levenshtein(&written, &candidate), spelt))
-        .filter(|(errors, _)| *errors <= EDIT_DISTANCE_MAX)
+        .map(|(candidate, variable_name)| {
+            (strsim::damerau_levenshtein(&misspelled, &candidate), variable_name)
+        })
+        .filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX)
         .min()
-        .map(|(_, spelt)| spelt)
+        .map(|(_, variable_name)| variable_name)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::meant;
+    use super::suggest_variable;
 
     #[test]
     fn misspelled_variable_is_recognized() {
-        for (written, right) in [
+        for (misspelled, expected) in [
             ("S3_LISTEN", "QUORATE_S3__LISTEN"),
             ("CLUSTER_SECRET_FILE", "QUORATE_CLUSTER__SECRET_FILE"),
             ("S3_REGOIN", "QUORATE_S3__REGION"),
@@ -130,9 +134,9 @@ mod tests {
             ("ROOT_ACCES_KEY_ID", "QUORATE_ROOT_ACCESS_KEY_ID"),
             ("ADMIN_TOKN", "QUORATE_ADMIN_TOKEN"),
         ] {
-            assert_eq!(meant(written).as_deref(), Some(right), "{written}");
+            assert_eq!(suggest_variable(misspelled).as_deref(), Some(expected), "{misspelled}");
         }
-        assert!(meant("LISTEN").unwrap().contains("QUORATE_KV__LISTEN or "));
+        assert!(suggest_variable("LISTEN").unwrap().contains("QUORATE_KV__LISTEN or "));
     }
 
     #[test]
@@ -150,7 +154,7 @@ mod tests {
             "PEER_PORT",
             "BIN",
         ]) {
-            assert_eq!(meant(name), None, "{name}");
+            assert_eq!(suggest_variable(name), None, "{name}");
         }
     }
 }

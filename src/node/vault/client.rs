@@ -128,13 +128,13 @@ impl VaultClient {
 
     /// Sends one request: a POST if there is a body, otherwise a GET.
     async fn send(&self, token: &str, path: &str, body: Option<&Value>) -> Result<Value, KmsError> {
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: if body.is_some() { Method::POST } else { Method::GET },
             target: format!("/v1/{path}"),
             headers: vec![("x-vault-token", token.to_owned())],
             body: bytes::Bytes::from(body.map(Value::to_string).unwrap_or_default()).into(),
         };
-        match self.client.ask(&self.endpoint, call).await {
+        match self.client.ask(&self.endpoint, request).await {
             Ok(HttpResponse { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
                 .map_err(|_| KmsError::Unavailable("the response is not JSON".to_owned())),
             Ok(response) => Err(classify(path, response.status, &response.body)),
@@ -178,20 +178,20 @@ impl VaultClient {
         format!("{}/{action}/{}", self.mount, encode_component(name.as_str()))
     }
 
-    async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KmsError> {
+    async fn try_encrypt(&self, name: &KeyName, plaintext: &[u8]) -> Result<String, KmsError> {
         // Check that the key exists first. If the token has the `create` capability, an encrypt
         // call would create a key with any name that a client sends.
         self.request(&self.transit_path("keys", name), None).await?;
-        let body = json!({ "plaintext": STANDARD.encode(text) });
+        let body = json!({ "plaintext": STANDARD.encode(plaintext) });
         let response = self.request(&self.transit_path("encrypt", name), Some(&body)).await?;
         data_field(&response, "ciphertext").map(str::to_owned)
     }
 
-    async fn try_decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KmsError> {
-        let body = json!({ "ciphertext": encrypted });
+    async fn try_decrypt(&self, name: &KeyName, ciphertext: &str) -> Result<Vec<u8>, KmsError> {
+        let body = json!({ "ciphertext": ciphertext });
         let response = self.request(&self.transit_path("decrypt", name), Some(&body)).await?;
-        let text = STANDARD.decode(data_field(&response, "plaintext")?);
-        text.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
+        let plaintext = STANDARD.decode(data_field(&response, "plaintext")?);
+        plaintext.map_err(|_| KmsError::Unavailable("the plaintext is not base64".to_owned()))
     }
 
     /// Looks up the token, and renews it if renewal is due.
@@ -229,8 +229,8 @@ impl VaultClient {
         if let Some(operation) = self.health.next_to_retry() {
             let result = match &operation {
                 Operation::Encrypt(name) => self.try_encrypt(name, &[0]).await.map(drop),
-                Operation::Decrypt(name, encrypted) => {
-                    self.try_decrypt(name, encrypted).await.map(drop)
+                Operation::Decrypt(name, ciphertext) => {
+                    self.try_decrypt(name, ciphertext).await.map(drop)
                 }
                 Operation::Token => Ok(()),
             };
@@ -255,15 +255,15 @@ impl VaultClient {
 
 #[async_trait]
 impl KeyManagementService for VaultClient {
-    async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KmsError> {
-        let result = self.try_encrypt(name, text).await;
+    async fn encrypt(&self, name: &KeyName, plaintext: &[u8]) -> Result<String, KmsError> {
+        let result = self.try_encrypt(name, plaintext).await;
         self.record(Operation::Encrypt(name.clone()), &result);
         result
     }
 
-    async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KmsError> {
-        let result = self.try_decrypt(name, encrypted).await;
-        self.record(Operation::Decrypt(name.clone(), encrypted.to_owned()), &result);
+    async fn decrypt(&self, name: &KeyName, ciphertext: &str) -> Result<Vec<u8>, KmsError> {
+        let result = self.try_decrypt(name, ciphertext).await;
+        self.record(Operation::Decrypt(name.clone(), ciphertext.to_owned()), &result);
         result
     }
 }

@@ -23,7 +23,7 @@ use crate::registry::KeyName;
 
 /// The gossip key for the node's worst fault. The value is `LEVEL KIND MESSAGE`, or empty if there
 /// is no fault.
-const FACT: &str = "vault";
+const GOSSIP_KEY: &str = "vault";
 /// Maximum length in bytes of the message in the gossip value.
 const MESSAGE_BYTES_MAX: usize = 200;
 /// Maximum number of per-operation faults that are tracked. The bound is necessary because clients
@@ -204,7 +204,7 @@ impl State {
 
     /// Formats the worst fault as the gossip value for [`FACT`]. A fault is critical if stored
     /// objects cannot be read.
-    fn fact(&self) -> String {
+    fn gossip_value(&self) -> String {
         let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());
         let (is_critical, error, mut message) = match (&self.general, worst) {
             (Some(error), _) => (self.is_in_use, error, error.to_string()),
@@ -253,13 +253,13 @@ impl VaultHealth {
             let is_present = errors.any(|error| kind_of(error).label == kind.label);
             FAULT.with_label_values(&[kind.label]).set(i64::from(is_present));
         }
-        let fact = state.fact();
-        if fact != state.published {
+        let gossip_value = state.gossip_value();
+        if gossip_value != state.published {
             if state.published.is_empty() {
                 self.fault_began.notify_one();
             }
-            self.gossip.publish(FACT, fact.clone());
-            state.published = fact;
+            self.gossip.publish(GOSSIP_KEY, gossip_value.clone());
+            state.published = gossip_value;
         }
     }
 
@@ -274,9 +274,9 @@ impl VaultHealth {
         if state.general.is_some() {
             return None;
         }
-        let of_keys =
+        let key_faults =
             state.faults.values_mut().filter(|fault| !matches!(fault.operation, Operation::Token));
-        let fault = of_keys.min_by_key(|fault| fault.retried)?;
+        let fault = key_faults.min_by_key(|fault| fault.retried)?;
         fault.retried = self.clock.monotonic();
         Some(fault.operation.clone())
     }
@@ -287,7 +287,7 @@ impl VaultHealth {
 pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |kind: FaultKind| {
         let report_of = |peer: &PeerState| {
-            let (level, rest) = peer.facts.get(FACT)?.split_once(' ')?;
+            let (level, rest) = peer.facts.get(GOSSIP_KEY)?.split_once(' ')?;
             let message = rest.strip_prefix(kind.label)?.trim_start().to_owned();
             Some((level == "critical", message, name_of(peer)))
         };
@@ -322,21 +322,29 @@ mod tests {
         state.record(read(2), None, START);
         state.record(Operation::Token, None, START);
 
-        assert!(state.fact().starts_with("critical key_unusable"), "{}", state.fact());
+        assert!(
+            state.gossip_value().starts_with("critical key_unusable"),
+            "{}",
+            state.gossip_value()
+        );
         state.record(read(1), None, START);
-        assert_eq!(state.fact(), "");
+        assert_eq!(state.gossip_value(), "");
     }
 
     #[test]
     fn a_write_that_names_a_forbidden_key_is_a_warning_that_expires() {
         let (mut state, write) = (State::default(), Operation::Encrypt(KeyName::usual()));
         state.record(write.clone(), Some(&KmsError::NoSuchKey), START);
-        assert_eq!(state.fact(), "");
+        assert_eq!(state.gossip_value(), "");
 
         state.record(write, Some(&KmsError::PermissionDenied { path: "p".to_owned() }), START);
 
-        assert!(state.fact().starts_with("warn permission_denied"), "{}", state.fact());
+        assert!(
+            state.gossip_value().starts_with("warn permission_denied"),
+            "{}",
+            state.gossip_value()
+        );
         state.record(Operation::Token, None, START + FAULT_LIFETIME);
-        assert_eq!(state.fact(), "");
+        assert_eq!(state.gossip_value(), "");
     }
 }

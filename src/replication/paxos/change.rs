@@ -73,7 +73,7 @@ enum Rejection<E> {
 /// successive values, but it reports a mismatch only for the last value. The adapter therefore
 /// remembers only the last rejection.
 struct TypedChange<R, E, F> {
-    make: F,
+    update: F,
     keeps_base: bool,
     rejection: Mutex<Option<Rejection<E>>>,
     _row: PhantomData<fn() -> R>,
@@ -84,15 +84,15 @@ where
     R: Record,
     F: Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E>,
 {
-    fn new(make: F) -> Self {
-        Self { make, keeps_base: false, rejection: Mutex::new(None), _row: PhantomData }
+    fn new(update: F) -> Self {
+        Self { update, keeps_base: false, rejection: Mutex::new(None), _row: PhantomData }
     }
 
     fn compute_row(&self, current: &RowContents) -> Result<(Bytes, Bytes), Rejection<E>> {
         let row = current.record.as_ref().map(|record| decode_format::<R>(record)).transpose();
         let row = row.map_err(|error| Rejection::Unreadable(error.into()))?;
         let NewRow { record, inline } =
-            (self.make)(row.as_ref(), &current.inline).map_err(Rejection::ByCaller)?;
+            (self.update)(row.as_ref(), &current.inline).map_err(Rejection::ByCaller)?;
         encode_record(&record).map(|record| (record, inline)).map_err(Rejection::Unreadable)
     }
 }
@@ -118,8 +118,8 @@ where
 }
 
 impl Coordinator {
-    /// Replaces a row with the result of `make`, which receives the current record and its inline
-    /// bytes. The change is linearizable with all other operations on the row. `make` may be called
+    /// Replaces a row with the result of `update`, which receives the current record and its inline
+    /// bytes. The change is linearizable with all other operations on the row. `update` may be called
     /// once per Paxos round, so its result must depend only on its arguments.
     ///
     /// # Errors
@@ -127,22 +127,22 @@ impl Coordinator {
     /// current record cannot be decoded.
     pub async fn change_row<R: Record, E: Send + 'static>(
         &self,
-        subject: RowToChange<'_, R>,
-        make: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
+        target: RowToChange<'_, R>,
+        update: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
     ) -> Result<ChangeOutcome<E>, ReplicationError> {
-        let RowToChange { row, n, era, begun, tombstone, keeps_base } = subject;
-        let change = Arc::new(TypedChange { keeps_base, ..TypedChange::new(make) });
+        let RowToChange { row, n, era, begun, tombstone, keeps_base } = target;
+        let change = Arc::new(TypedChange { keeps_base, ..TypedChange::new(update) });
         let wanted = OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>);
-        let question =
+        let operation =
             PaxosOperation { n, era, begun, wanted, tombstone: encode_record(&tombstone)? };
-        let PaxosReceipt { resolution, served } = Box::pin(self.resolve(row, question)).await?;
-        let standing = match resolution {
+        let PaxosReceipt { resolution, served } = Box::pin(self.resolve(row, operation)).await?;
+        let current = match resolution {
             Resolution::Written(record) => return Ok(ChangeOutcome::Written { record, served }),
-            Resolution::Mismatch(standing) | Resolution::Read(standing) => standing,
+            Resolution::Mismatch(current) | Resolution::Read(current) => current,
         };
         let rejection = change.rejection.lock().take();
         match rejection {
-            Some(Rejection::ByCaller(why)) => Ok(ChangeOutcome::Refused { why, standing }),
+            Some(Rejection::ByCaller(why)) => Ok(ChangeOutcome::Refused { why, standing: current }),
             Some(Rejection::Unreadable(error)) => Err(error),
             None => {
                 let reason = format!("cannot write a record to table {:?}", row.table);
@@ -155,8 +155,8 @@ impl Coordinator {
 }
 
 fn encode_record<R: Record>(record: &R) -> Result<Bytes, ReplicationError> {
-    let encode_record = encode_format(record).map_err(|error| error.to_string());
-    encode_record.map(Bytes::from).map_err(ReplicationError::Damaged)
+    let encoded = encode_format(record).map_err(|error| error.to_string());
+    encoded.map(Bytes::from).map_err(ReplicationError::Damaged)
 }
 
 #[cfg(test)]
@@ -200,11 +200,11 @@ mod tests {
 
     #[test]
     fn only_the_last_rejection_is_remembered() {
-        let make = |row: Option<&Sample>, _: &Bytes| match row {
+        let update = |row: Option<&Sample>, _: &Bytes| match row {
             Some(row) => Ok(NewRow { record: row.clone(), inline: Bytes::new() }),
             None => Err("the row is absent"),
         };
-        let change = TypedChange::new(make);
+        let change = TypedChange::new(update);
         let record = encode_record(&Sample { version: Version::unminted() }).unwrap();
         let present = RowContents { record: Some(record), inline: Bytes::new() };
         let corrupt = RowContents { record: Some(Bytes::from_static(b"?")), inline: Bytes::new() };

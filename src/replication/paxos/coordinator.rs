@@ -55,7 +55,7 @@ impl Coordinator {
     #[must_use]
     pub fn new(parts: CoordinatorParts) -> Self {
         let quorum = QuorumCoordinator::new(parts);
-        let paxos_state = PaxosState::new(quorum.site.node, quorum.site.boot);
+        let paxos_state = PaxosState::new(quorum.context.node, quorum.context.boot);
         Self { quorum, paxos_state }
     }
 
@@ -82,7 +82,7 @@ impl Coordinator {
         row: &RowKey,
         write: NewWrite,
     ) -> Result<WriteReceipt, ReplicationError> {
-        let epoch = self.replica.schema(row.table)?.facts(&write.record)?.bucket_epoch;
+        let epoch = self.replica.schema(row.table)?.record_info(&write.record)?.bucket_epoch;
         let operation = PaxosOperation {
             n: write.n,
             era: era_of(epoch.unwrap_or_default()),
@@ -145,14 +145,15 @@ impl Coordinator {
             ReplicationMode::Rounds(era) => era.max(self.local_bucket_epoch(row).await?),
             _ => self.local_bucket_epoch(row).await?,
         };
-        let operation = PaxosOperation { n, era, begun: self.site.now(), wanted: kind, tombstone };
+        let operation =
+            PaxosOperation { n, era, begun: self.context.now(), wanted: kind, tombstone };
         let PaxosReceipt { resolution, served } = self.resolve(row, operation).await?;
         CONFLICTS_RESOLVED.inc();
         probe::sometimes("a Paxos round resolves a read conflict");
         match resolution {
-            Resolution::Read(local) => Ok(ReadReceipt {
-                record: local.record,
-                inline: local.inline,
+            Resolution::Read(contents) => Ok(ReadReceipt {
+                record: contents.record,
+                inline: contents.inline,
                 held_by: HeldBy::Quorum,
                 served,
             }),

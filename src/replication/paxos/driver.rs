@@ -34,7 +34,7 @@ use super::Coordinator;
 use super::operation::{
     ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
 };
-use super::response::{VoteResponse, VoteResult, classify_failure, decode_answer};
+use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
 
 pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
@@ -58,8 +58,8 @@ const PHASE_TIMEOUT_DIVISOR: u32 = 4;
 pub(super) struct SafetyRules;
 
 impl Rules for SafetyRules {
-    fn may_tell_mismatch(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
-        ProductionRules.may_tell_mismatch(electorate, same)
+    fn may_tell_mismatch(&self, voter_config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_tell_mismatch(voter_config, holders)
             || is_planted(Mutation::MismatchFromMinority)
     }
 }
@@ -125,7 +125,7 @@ impl Coordinator {
                 Err(error) => Err(classify_failure(error)),
             };
             let reply = voted.and_then(|(answer, inline)| {
-                decode_answer(&*schema, answer, inline)
+                decode_response(&*schema, answer, inline)
                     .map_err(|error| VoteResult::Unknown(FailureCause::Failed(error.to_string())))
             });
             let reply = reply.map_or_else(
@@ -154,21 +154,21 @@ impl ProposerDriver {
                     Step::Wait
                 }
                 Step::Settled => self.start_attempt(self.last_ballot_time, RetryMode::Prepared),
-                Step::Again { opening, .. } if self.is_retry_futile(opening) => {
+                Step::Again { opening: retry_mode, .. } if self.is_retry_futile(retry_mode) => {
                     Step::Done(self.give_up())
                 }
-                Step::Again { above, opening } => {
+                Step::Again { above, opening: retry_mode } => {
                     ROUND_RETRIES.inc();
-                    let site = &self.coordinator.site;
-                    let pause = backoff.pause(site.entropy.next_u64());
-                    let until = pause.map(|pause| deadline_in(&*site.clock, pause));
+                    let context = &self.coordinator.context;
+                    let pause = backoff.pause(context.entropy.next_u64());
+                    let until = pause.map(|pause| deadline_in(&*context.clock, pause));
                     match until.filter(|until| *until < deadline) {
                         None => Step::Done(self.give_up()),
                         Some(until) => match self.back_off(until).await {
                             Some(step) => step,
                             None => {
-                                let opening = self.follow_replica_set()?.unwrap_or(opening);
-                                self.start_attempt(above.max(self.last_ballot_time), opening)
+                                let retry_mode = self.follow_replica_set()?.unwrap_or(retry_mode);
+                                self.start_attempt(above.max(self.last_ballot_time), retry_mode)
                             }
                         },
                     }
@@ -187,19 +187,19 @@ impl ProposerDriver {
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
         let number = self.coordinator.replica.electorates().voting();
-        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
+        let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
         // Responses from the previous replica set no longer count.
         self.responses = FuturesUnordered::new();
         self.request_number += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
-        Ok(Some(self.proposer.go_on(Arc::new(electorate))))
+        Ok(Some(self.proposer.go_on(Arc::new(voter_config))))
     }
 
     /// Returns whether a retry would be rejected for the same reason. A value that one replica has
     /// accepted may still succeed, because the other replicas accept such a value even when they
     /// are low on space.
-    fn is_retry_futile(&self, opening: RetryMode) -> bool {
-        self.is_bucket_stale() || (opening == RetryMode::AsNew && self.is_declined())
+    fn is_retry_futile(&self, retry_mode: RetryMode) -> bool {
+        self.is_bucket_stale() || (retry_mode == RetryMode::AsNew && self.is_declined())
     }
 
     fn is_bucket_stale(&self) -> bool {
@@ -220,21 +220,21 @@ impl ProposerDriver {
 
     /// Starts an attempt with a new ballot. An unconditional write skips the prepare phase, unless
     /// this node may have missed a bucket change or a replica cannot vote.
-    fn start_attempt(&mut self, above: HybridTime, opening: RetryMode) -> Step<Value> {
-        let now = self.coordinator.site.now();
-        let own = self.coordinator.paxos_state.ballot_generator.lock().draw(
+    fn start_attempt(&mut self, above: HybridTime, retry_mode: RetryMode) -> Step<Value> {
+        let now = self.coordinator.context.now();
+        let ballot = self.coordinator.paxos_state.ballot_generator.lock().draw(
             self.operation.era,
             now,
             above,
         );
-        self.last_ballot_time = own.time;
-        match (&self.operation.wanted, opening) {
+        self.last_ballot_time = ballot.time;
+        match (&self.operation.wanted, retry_mode) {
             (OperationKind::Write(..), RetryMode::AsNew)
                 if self.is_registry_current() && self.can_all_vote() =>
             {
-                self.proposer.write_blind(own)
+                self.proposer.write_blind(ballot)
             }
-            _ => self.proposer.prepare(own),
+            _ => self.proposer.prepare(ballot),
         }
     }
 
@@ -243,14 +243,14 @@ impl ProposerDriver {
     }
 
     fn is_registry_current(&self) -> bool {
-        let now = self.coordinator.site.clock.monotonic();
+        let now = self.coordinator.context.clock.monotonic();
         self.coordinator.paxos_state.registry_sync.is_current(self.plan.owners.len(), now)
     }
 
     /// Sends a request to every replica exactly once (R1).
     fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
-        let clock = &*self.coordinator.site.clock;
-        self.until = deadline_in(clock, self.coordinator.patience.answer / PHASE_TIMEOUT_DIVISOR);
+        let clock = &*self.coordinator.context.clock;
+        self.until = deadline_in(clock, self.coordinator.timeouts.answer / PHASE_TIMEOUT_DIVISOR);
         self.request_number += 1;
         self.objectors.clear();
         self.is_preparing = matches!(proposal.request, Request::Prepare { .. });
@@ -294,7 +294,7 @@ impl ProposerDriver {
         if self.is_preparing && self.is_rewrite() {
             return self.await_all_responses(deadline).await;
         }
-        let clock = Arc::clone(&self.coordinator.site.clock);
+        let clock = Arc::clone(&self.coordinator.context.clock);
         let until = self.until.min(deadline);
         match select(self.responses.next(), clock.sleep_until(until)).await {
             Either::Left((Some(response), _)) => self.handle_response(response),
@@ -306,19 +306,19 @@ impl ProposerDriver {
     /// others from oldest to newest. Any majority is valid, and this order picks a majority that
     /// exposes a disagreement, so that the round overwrites it.
     async fn await_all_responses(&mut self, deadline: Monotonic) -> Step<Value> {
-        let clock = Arc::clone(&self.coordinator.site.clock);
+        let clock = Arc::clone(&self.coordinator.context.clock);
         let until = self.until.min(deadline);
         let mut responses = Vec::new();
-        while let Either::Left((Some(answer), _)) =
+        while let Either::Left((Some(response), _)) =
             select(self.responses.next(), clock.sleep_until(until)).await
         {
-            responses.push(answer);
+            responses.push(response);
         }
         responses.sort_by_key(VoteResponse::accepted_ballot);
         let latest = responses.pop();
         let mut step = Step::Wait;
-        for answer in latest.into_iter().chain(responses) {
-            let next = self.handle_response(answer);
+        for response in latest.into_iter().chain(responses) {
+            let next = self.handle_response(response);
             if step == Step::Wait {
                 step = next;
             }
@@ -329,7 +329,7 @@ impl ProposerDriver {
     /// Backs off before the next attempt. A late response may still complete the operation during
     /// the wait.
     async fn back_off(&mut self, until: Monotonic) -> Option<Step<Value>> {
-        let clock = Arc::clone(&self.coordinator.site.clock);
+        let clock = Arc::clone(&self.coordinator.context.clock);
         loop {
             match select(self.responses.next(), clock.sleep_until(until)).await {
                 Either::Left((Some(response), _)) => {
@@ -369,9 +369,9 @@ impl ProposerDriver {
                 {
                     self.accepted.insert(from);
                 }
-                if let AcceptorResponse::Refused(refusal) = &answer {
-                    tracing::debug!(owner = %from, ?refusal, "replica rejected a Paxos request");
-                    self.last_ballot_time = self.last_ballot_time.max(refusal.why.above());
+                if let AcceptorResponse::Refused(rejection) = &answer {
+                    tracing::debug!(owner = %from, ?rejection, "replica rejected a Paxos request");
+                    self.last_ballot_time = self.last_ballot_time.max(rejection.why.above());
                 }
                 if let AcceptorResponse::Refused(AcceptorRejection {
                     why: RejectionReason::Overtaken { seen },
@@ -438,7 +438,7 @@ impl ProposerDriver {
         outcome: Outcome<Value>,
     ) -> Result<PaxosReceipt, ReplicationError> {
         let peers = &self.coordinator.peers;
-        let me = self.coordinator.site.node;
+        let me = self.coordinator.context.node;
         let is_down =
             |replica: &NodeId| *replica != me && peers.liveness(*replica) == Liveness::Down;
         let had_failures = !self.reasons.is_empty() || !self.objections.is_empty();
@@ -509,7 +509,7 @@ impl ProposerDriver {
             self.record_missed_replicas();
             drop(permit);
         };
-        coordinator.site.tasks.spawn("late votes", late.boxed()).detach();
+        coordinator.context.tasks.spawn("late votes", late.boxed()).detach();
     }
 
     fn record_missed_replicas(&self) {

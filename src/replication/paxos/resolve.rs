@@ -33,13 +33,13 @@ impl Coordinator {
     ) -> Result<PaxosReceipt, ReplicationError> {
         let deadline = self.deadline();
         let row_lock = self.paxos_state.row_lock(row);
-        let row_guard = timeout_at(&*self.site.clock, deadline, row_lock.lock_owned()).await;
+        let row_guard = timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await;
         let Some(row_guard) = row_guard else {
             let reason = "timed out waiting for other requests on the same key".to_owned();
             return Err(ReplicationError::Busy(reason));
         };
         let mut number = self.replica.electorates().voting();
-        let mut replica_watch = self.new_retry_state();
+        let mut retry = self.new_retry_state();
         let had_no_effect = |error: &ReplicationError| {
             matches!(error, ReplicationError::Unavailable { outcome: Certainty::None, .. })
         };
@@ -50,7 +50,7 @@ impl Coordinator {
             }
             // If the voter configuration or the replica set has changed, retry as a new operation.
             let voting = self.replica.electorates().voting();
-            if voting <= number && !self.should_retry(&mut replica_watch).await {
+            if voting <= number && !self.should_retry(&mut retry).await {
                 break resolved;
             }
             number = voting;
@@ -76,7 +76,7 @@ impl Coordinator {
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let number = self.replica.electorates().voting();
         let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
-        let operation_id = OperationId::from_bytes(self.site.entropy.next_id());
+        let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
         let intent = request.wanted.intent(&schema)?;
         let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
         let mut driver = ProposerDriver {
@@ -101,7 +101,7 @@ impl Coordinator {
             newer_config: None,
         };
         let outcome = driver.run(deadline).await?;
-        self.paxos_state.record_latest(row, driver.last_ballot_time, self.site.now());
+        self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.
             // This node must adopt it, or all its future rounds would be rejected.

@@ -31,7 +31,7 @@ impl VoteResponse {
     /// Returns the ballot of the accepted value reported in a promise, if there is one.
     pub(super) fn accepted_ballot(&self) -> Option<Ballot> {
         match &self.result {
-            VoteResult::Answer(answer, _) => match &**answer {
+            VoteResult::Answer(response, _) => match &**response {
                 AcceptorResponse::Promised { accepted, .. } => {
                     accepted.as_ref().map(|held| held.ballot)
                 }
@@ -51,12 +51,12 @@ pub(super) fn classify_failure(error: PeerError) -> VoteResult {
 }
 
 /// Converts a wire response into the [`AcceptorResponse`] that the proposer consumes.
-pub(super) fn decode_answer(
+pub(super) fn decode_response(
     schema: &dyn Schema,
-    answer: PaxosResponse,
+    response: PaxosResponse,
     inline: Bytes,
 ) -> Result<(AcceptorResponse<Value>, Option<Objection>), ReplicationError> {
-    Ok(match answer {
+    Ok(match response {
         PaxosResponse::Promised { ballot, record, testimony } => {
             let accepted =
                 record.map(|record| decode_accepted(schema, record, inline)).transpose()?;

@@ -44,7 +44,7 @@ impl Coordinator {
         &self,
         request: VoterConfigRequest,
     ) -> Result<Vec<VoterConfigNumber>, ReplicationError> {
-        let me = self.site.node;
+        let me = self.context.node;
         let layout = self.layout()?;
         let own = self.replica.electorates().handle_request(request).await?;
         let others = layout.members().iter().map(|member| member.node).filter(|node| *node != me);

@@ -95,7 +95,7 @@ pub struct Fanout<C: Payload> {
     fallbacks: VecDeque<NodeId>,
     /// The time at which unresponsive replicas are assigned a fallback node.
     fallback_deadline: Option<Monotonic>,
-    answers: Vec<WriteResponse<C::Remark>>,
+    responses: Vec<WriteResponse<C::Remark>>,
 }
 
 impl<C: Payload> Fanout<C> {
@@ -119,7 +119,7 @@ impl<C: Payload> Fanout<C> {
         fallback_delay: Duration,
         local: Option<LocalWrite<C::Remark>>,
     ) -> Self {
-        let (me, has_local) = (coordinator.site.node, local.is_some());
+        let (me, has_local) = (coordinator.context.node, local.is_some());
         let is_up =
             |node: &NodeId| *node == me || coordinator.peers.liveness(*node) == Liveness::Up;
         let is_free = |node: &NodeId| !has_local || *node != me;
@@ -132,9 +132,9 @@ impl<C: Payload> Fanout<C> {
             pending: FuturesUnordered::new(),
             tally: WriteTally::new(&plan.owners, plan.writes()),
             fallback_deadline: (!fallbacks.is_empty())
-                .then(|| deadline_in(&*coordinator.site.clock, fallback_delay)),
+                .then(|| deadline_in(&*coordinator.context.clock, fallback_delay)),
             fallbacks,
-            answers: Vec::new(),
+            responses: Vec::new(),
         };
         if let Some(LocalWrite { answer, instead_of }) = local {
             fanout.pending.push(answer);
@@ -189,7 +189,7 @@ impl<C: Payload> Fanout<C> {
         let response = match self.fallback_deadline {
             None => self.pending.next().await,
             Some(moment) => {
-                let clock = Arc::clone(&self.coordinator.site.clock);
+                let clock = Arc::clone(&self.coordinator.context.clock);
                 match select(self.pending.next(), clock.sleep_until(moment)).await {
                     Either::Left((response, _)) => response,
                     Either::Right(((), _)) => {
@@ -210,18 +210,18 @@ impl<C: Payload> Fanout<C> {
                 self.assign_fallback(replica);
             }
         }
-        self.answers.push(response);
+        self.responses.push(response);
         true
     }
 
     /// Returns the responses received so far.
-    pub(super) fn answers(&self) -> &[WriteResponse<C::Remark>] {
-        &self.answers
+    pub(super) fn responses(&self) -> &[WriteResponse<C::Remark>] {
+        &self.responses
     }
 
     /// Returns whether a replica is down, has failed, or was replaced by a fallback node.
     pub(super) fn is_degraded(&self) -> bool {
-        let me = self.coordinator.site.node;
+        let me = self.coordinator.context.node;
         let is_down = |replica: &NodeId| {
             *replica != me && self.coordinator.peers.liveness(*replica) == Liveness::Down
         };
@@ -241,12 +241,12 @@ impl<C: Payload> Fanout<C> {
             self.record_missed();
             return false;
         };
-        let tasks = Arc::clone(&self.coordinator.site.tasks);
+        let tasks = Arc::clone(&self.coordinator.context.tasks);
         let late = async move {
             while self.step().await {}
             self.record_missed();
             for missed in
-                self.answers.iter().filter(|response| response.answer != WriteAnswer::Durable)
+                self.responses.iter().filter(|response| response.answer != WriteAnswer::Durable)
             {
                 tracing::debug!(?missed, "a node missed a write");
             }
@@ -268,6 +268,6 @@ impl<C: Payload> Fanout<C> {
             // A replica may have stored the write.
             self.record_missed();
         }
-        QuorumFailure { outcome, answers: self.answers }
+        QuorumFailure { outcome, answers: self.responses }
     }
 }

@@ -69,8 +69,8 @@ impl QuorumCoordinator {
     /// candidate has responded recently.
     pub(super) async fn prefer_responsive(&self, plan: &ReplicaPlan, candidates: &mut [NodeId]) {
         let Some(&first) = candidates.first() else { return };
-        let (me, now) = (self.site.node, self.site.clock.monotonic());
-        let is_recent = |responded_at: Monotonic| now.since(responded_at) < self.patience.silent;
+        let (me, now) = (self.context.node, self.context.clock.monotonic());
+        let is_recent = |responded_at: Monotonic| now.since(responded_at) < self.timeouts.silent;
         if first == me || self.last_responses.last(first).is_some_and(is_recent) {
             return;
         }
@@ -91,7 +91,7 @@ impl QuorumCoordinator {
 
     /// Probes these nodes with staggered requests and returns the first that responds.
     async fn probe_nodes(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
-        let clock = &*self.site.clock;
+        let clock = &*self.context.clock;
         let probes = (0_u32..).zip(nodes).map(|(index, node)| {
             let probe = async move {
                 if index > 0 {
@@ -124,8 +124,8 @@ impl QuorumCoordinator {
             n: plan.n,
             level: write.level,
             begun: write.begun,
-            sent: self.site.now(),
-            timeout_millis: u64::try_from(self.patience.answer.as_millis()).unwrap_or(u64::MAX),
+            sent: self.context.now(),
+            timeout_millis: u64::try_from(self.timeouts.answer.as_millis()).unwrap_or(u64::MAX),
         };
         let body: Bytes = encode_message(&request)
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?
@@ -134,7 +134,7 @@ impl QuorumCoordinator {
         let result = self.transport.call(node, COORDINATE_SERVICE, message, self.deadline()).await;
         match result {
             Ok(response) => {
-                self.last_responses.record(node, self.site.clock.monotonic());
+                self.last_responses.record(node, self.context.clock.monotonic());
                 self.decode_forward_reply(plan, &response.body)
             }
             Err(error) if error.certainly_not_done() => Ok(WriteAttempt::NotAccepted(error.into())),

@@ -32,7 +32,7 @@ impl QuorumCoordinator {
         Ok(responses
             .into_iter()
             .map(|(replica, response)| match response {
-                ReadResponse::Full(held) => (replica, Ok(held.record)),
+                ReadResponse::Full(contents) => (replica, Ok(contents.record)),
                 ReadResponse::Digest(_) => (replica, Err("the replica sent only a digest".into())),
                 ReadResponse::Corrupt(cause) | ReadResponse::Failed(cause) => {
                     (replica, Err(cause.to_string()))

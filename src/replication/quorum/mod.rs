@@ -103,18 +103,18 @@ const REPAIRS_MAX: usize = 256;
 /// is cheap to clone.
 #[derive(Clone)]
 pub struct QuorumCoordinator {
-    pub(in crate::replication) site: Arc<NodeContext>,
+    pub(in crate::replication) context: Arc<NodeContext>,
     pub(in crate::replication) replica: Arc<Replica>,
     pub(in crate::replication) layout: Arc<LayoutHolder>,
     pub(in crate::replication) transport: Arc<dyn Transport>,
     pub(in crate::replication) peers: Arc<dyn PeerView>,
-    pub(in crate::replication) patience: Timeouts,
+    pub(in crate::replication) timeouts: Timeouts,
     /// Permits for writes that wait for responses after reaching their quorum.
     pub(in crate::replication) background_permits: Arc<Semaphore>,
     /// Permits for read repairs.
     pub(in crate::replication) repair_permits: Arc<Semaphore>,
     /// The ledger of hints stored on this node.
-    pub(in crate::replication) kept: Arc<HintLedger>,
+    pub(in crate::replication) hint_ledger: Arc<HintLedger>,
     /// The partitions whose replicas may have diverged.
     pub(in crate::replication) diverged: Arc<DivergedPartitions>,
     /// The time of each peer's last response.
@@ -142,19 +142,26 @@ impl QuorumCoordinator {
     /// Creates a coordinator for the quorum path.
     #[must_use]
     pub(super) fn new(parts: CoordinatorParts) -> Self {
-        let CoordinatorParts { replica, kept, layout, transport, peers, patience } = parts;
-        let site = Arc::clone(&replica.site);
+        let CoordinatorParts {
+            replica,
+            kept: hint_ledger,
+            layout,
+            transport,
+            peers,
+            patience: timeouts,
+        } = parts;
+        let context = Arc::clone(&replica.context);
         Self {
-            diverged: DivergedPartitions::new(Arc::clone(&site.clock)),
-            site,
+            diverged: DivergedPartitions::new(Arc::clone(&context.clock)),
+            context,
             replica,
             layout,
             transport,
             peers,
-            patience,
+            timeouts,
             background_permits: Arc::new(Semaphore::new(LATE_WRITES_MAX)),
             repair_permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
-            kept,
+            hint_ledger,
             last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),
         }
@@ -163,7 +170,7 @@ impl QuorumCoordinator {
     /// Records that these replicas may have missed a write for which no hint exists. Live replicas
     /// are repaired soon, and the others are repaired when they return.
     pub(crate) fn record_missed(&self, partition: Partition, replicas: &[NodeId]) {
-        let me = self.site.node;
+        let me = self.context.node;
         let is_up = |replica_id: &NodeId| {
             *replica_id == me || self.peers.liveness(*replica_id) == Liveness::Up
         };
@@ -175,7 +182,7 @@ impl QuorumCoordinator {
     /// Returns the ledger with approximate totals of the hints stored on this node.
     #[must_use]
     pub fn kept(&self) -> &Arc<HintLedger> {
-        &self.kept
+        &self.hint_ledger
     }
 
     /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
@@ -200,13 +207,13 @@ impl QuorumCoordinator {
     /// Returns the timeouts.
     #[must_use]
     pub fn patience(&self) -> Timeouts {
-        self.patience
+        self.timeouts
     }
 
     /// Returns the node context.
     #[must_use]
     pub fn site(&self) -> &Arc<NodeContext> {
-        &self.site
+        &self.context
     }
 
     /// Returns the local replica.
@@ -272,11 +279,11 @@ impl QuorumCoordinator {
     /// counts as down, even if it seems alive. The delay matches the failure detection time of
     /// gossip. Before then, an empty response from a fallback node does not count toward a quorum.
     pub(in crate::replication) fn unresponsive_at(&self, sent_at: Monotonic) -> Monotonic {
-        sent_at + UNRESPONSIVE_TIMEOUT_MAX.min(self.patience.answer / 2)
+        sent_at + UNRESPONSIVE_TIMEOUT_MAX.min(self.timeouts.answer / 2)
     }
 
     pub(in crate::replication) fn deadline(&self) -> Monotonic {
-        deadline_in(&*self.site.clock, self.patience.answer)
+        deadline_in(&*self.context.clock, self.timeouts.answer)
     }
 
     /// Sends a request to one node's replica. The message may have any size, because a row must be
@@ -288,16 +295,16 @@ impl QuorumCoordinator {
         request: &ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), PeerError> {
-        if peer == self.site.node {
+        if peer == self.context.node {
             return self.call_local_replica(request.clone(), attachment).await;
         }
         let body = encode_message(request)
             .map_err(|error| PeerError::Refused { peer, reason: error.to_string() })?;
         let message = Message { body: body.into(), attachment };
-        let (transport, clock) = (&*self.transport, &*self.site.clock);
+        let (transport, clock) = (&*self.transport, &*self.context.clock);
         let service = (peer, REPLICA_SERVICE);
         let response = call_large(transport, clock, service, message, self.deadline()).await?;
-        self.last_responses.record(peer, self.site.clock.monotonic());
+        self.last_responses.record(peer, self.context.clock.monotonic());
         let reply = decode_message::<ReplicaReply>(&response.body)
             .map_err(|error| PeerError::Failed { peer, reason: error.to_string() })?;
         self.observe_reply(&reply);
@@ -309,12 +316,12 @@ impl QuorumCoordinator {
         request: ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), PeerError> {
-        let peer = self.site.node;
+        let peer = self.context.node;
         let mut response = self.handle_request(request, attachment).boxed();
         let result = match (&mut response).now_or_never() {
             Some(result) => Some(result),
             // Treat a hung local disk like a replica that does not respond.
-            None => timeout_at(&*self.site.clock, self.deadline(), response).await,
+            None => timeout_at(&*self.context.clock, self.deadline(), response).await,
         };
         let result = result.ok_or(PeerError::TimedOut { peer })?;
         result.inspect(|(reply, _)| self.observe_reply(reply)).map_err(|error| match error {

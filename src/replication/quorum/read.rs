@@ -110,7 +110,7 @@ impl QuorumCoordinator {
             }
             // An in-flight write resolves the conflict when it reaches all replicas, and a Paxos
             // round would only compete with it.
-            self.site.clock.sleep(pause).await;
+            self.context.clock.sleep(pause).await;
             read = QuorumRead::start(self, &plan, row, want).run().await;
         }
         if !matches!(read, Err(ReplicationError::Contested)) {
@@ -153,10 +153,10 @@ impl QuorumCoordinator {
     /// record may be stale, so it is only a guess at the current value.
     pub async fn own_copy(&self, row: &RowKey, n: usize) -> Option<RowContents> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong).ok()?;
-        if !plan.is_owner(self.site.node) || !self.replica.electorates().is_trusted() {
+        if !plan.is_owner(self.context.node) || !self.replica.electorates().is_trusted() {
             return None;
         }
-        match self.read_replica(self.site.node, &plan, row, ReadDetail::Record).await {
+        match self.read_replica(self.context.node, &plan, row, ReadDetail::Record).await {
             (_, ReadResponse::Full(contents)) => Some(contents),
             (_, ReadResponse::Digest(_) | ReadResponse::Corrupt(_) | ReadResponse::Failed(_)) => {
                 None

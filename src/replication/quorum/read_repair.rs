@@ -42,7 +42,7 @@ impl QuorumCoordinator {
             let bytes = RowBytes { record: record.clone(), inline: inline.clone() };
             let repaired = self.send_row(replica, plan, row, bytes, WritePurpose::Repair);
             let work = repaired.map(move |_answer| drop(permit)).boxed();
-            self.site.tasks.spawn("read repair", work).detach();
+            self.context.tasks.spawn("read repair", work).detach();
         }
     }
 
@@ -59,6 +59,6 @@ impl QuorumCoordinator {
             }
             drop(permit);
         };
-        self.site.tasks.spawn("read repair", work.boxed()).detach();
+        self.context.tasks.spawn("read repair", work.boxed()).detach();
     }
 }

@@ -65,7 +65,7 @@ impl<'a> QuorumRead<'a> {
         row: &'a RowKey,
         want: ReadDetail,
     ) -> Self {
-        let candidates = plan.candidates(coordinator.site.node, &*coordinator.peers);
+        let candidates = plan.candidates(coordinator.context.node, &*coordinator.peers);
         let mut read = Self {
             coordinator,
             plan,
@@ -79,7 +79,7 @@ impl<'a> QuorumRead<'a> {
             in_flight: 0,
             responded: BTreeSet::new(),
             failed: BTreeSet::new(),
-            unresponsive_at: coordinator.unresponsive_at(coordinator.site.clock.monotonic()),
+            unresponsive_at: coordinator.unresponsive_at(coordinator.context.clock.monotonic()),
             reported_record: BTreeSet::new(),
             has_corruption: false,
             reasons: ReplicaFailures::default(),
@@ -159,8 +159,8 @@ impl<'a> QuorumRead<'a> {
         if empty_fallbacks == 0 {
             return false;
         }
-        let (me, peers) = (self.coordinator.site.node, &self.coordinator.peers);
-        let is_overdue = self.coordinator.site.clock.monotonic() >= self.unresponsive_at;
+        let (me, peers) = (self.coordinator.context.node, &self.coordinator.peers);
+        let is_overdue = self.coordinator.context.clock.monotonic() >= self.unresponsive_at;
         let is_unresponsive = |replica: &NodeId| {
             is_overdue && !self.responded.contains(replica) && !self.unqueried.contains(replica)
         };
@@ -211,8 +211,8 @@ impl<'a> QuorumRead<'a> {
             return false;
         }
         let coordinator = self.coordinator;
-        let clock = &*coordinator.site.clock;
-        let deadline = deadline_in(clock, coordinator.patience.hedge);
+        let clock = &*coordinator.context.clock;
+        let deadline = deadline_in(clock, coordinator.timeouts.hedge);
         timeout_at(clock, deadline, self.handle_next_response(ReadDetail::Digest)).await.is_some()
     }
 
@@ -220,15 +220,15 @@ impl<'a> QuorumRead<'a> {
     async fn handle_next_response(&mut self, want: ReadDetail) {
         // The local replica usually responds immediately, so check for a response before starting a
         // timer.
-        let arrived = if let Some(answer) = self.responses.next().now_or_never() {
-            answer
+        let arrived = if let Some(ready) = self.responses.next().now_or_never() {
+            ready
         } else if self.unqueried.is_empty() && self.plan.fallbacks.is_empty() {
             self.responses.next().await
         } else {
             let coordinator = self.coordinator;
-            let hedge = coordinator.site.clock.sleep(coordinator.patience.hedge);
+            let hedge = coordinator.context.clock.sleep(coordinator.timeouts.hedge);
             match select(self.responses.next(), hedge).await {
-                Either::Left((answer, _)) => answer,
+                Either::Left((ready, _)) => ready,
                 Either::Right(((), _)) => {
                     if self.query_next(want) {
                         HEDGES.inc();
@@ -326,7 +326,7 @@ impl<'a> QuorumRead<'a> {
         }
         let mut inline = Bytes::new();
         if let Some(record) = &merged
-            && let Some(facts) = schema.facts(record)?.inline
+            && let Some(facts) = schema.record_info(record)?.inline
         {
             let matching =
                 self.full_responses.values().find(|contents| facts.crc.matches(&contents.inline));

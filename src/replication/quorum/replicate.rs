@@ -149,7 +149,7 @@ pub(super) const fn rebuilding_remark() -> Remark {
 
 fn classify_reply(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
     let rejection = match reply {
-        ReplicaReply::Written { standing: QuorumStatus::Rebuilding, .. } => {
+        ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. } => {
             return (WriteAnswer::Uncertain, Some(rebuilding_remark()));
         }
         ReplicaReply::Written { newer, .. } => {

@@ -34,7 +34,7 @@ impl QuorumCoordinator {
         match reply {
             ReplicaReply::StaleLayout { version } => self.record_epoch_mismatch(Epoch(*version)),
             ReplicaReply::Rebuilding
-            | ReplicaReply::Written { standing: QuorumStatus::Rebuilding, .. }
+            | ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. }
                 if self.layout.current().is_some_and(|it| !it.course().shifts.is_empty()) =>
             {
                 self.epoch_mismatches.0.fetch_add(1, Ordering::Relaxed);
@@ -65,7 +65,7 @@ impl QuorumCoordinator {
         if mismatches == retry.mismatches_seen || retry.retries >= RETRIES_MAX {
             return false;
         }
-        self.site.clock.sleep(RETRY_DELAY * (1 << retry.retries)).await;
+        self.context.clock.sleep(RETRY_DELAY * (1 << retry.retries)).await;
         *retry = ReassignmentRetry { mismatches_seen: mismatches, retries: retry.retries + 1 };
         true
     }

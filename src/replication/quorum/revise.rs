@@ -43,7 +43,7 @@ impl QuorumCoordinator {
     ) -> Result<(), ReplicationError> {
         let layout = self.layout()?;
         let plan = ReplicaPlan::for_partition(&layout, row.partition(&layout), n, Level::All)?;
-        let me = self.site.node;
+        let me = self.context.node;
         if !plan.is_owner(me) {
             return Err(ReplicationError::Moved);
         }

@@ -27,7 +27,7 @@ use crate::store::next_prefix;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::QuorumCoordinator;
-use super::scan_page::{SliceProgress, lagging, limits, page};
+use super::scan_page::{SliceProgress, lagging_slices, page, request_limits};
 
 /// The parameters of a scan.
 #[derive(Clone, Debug)]
@@ -214,8 +214,8 @@ impl PageScan<'_> {
             });
         }
         let mut served = ServiceLevel { level: query.level, degraded: false };
-        for limit in limits(query.max, slices.len()) {
-            let behind = lagging(
+        for limit in request_limits(query.max, slices.len()) {
+            let behind = lagging_slices(
                 &slices.iter().map(|slice| &slice.progress).collect::<Vec<_>>(),
                 query.max,
                 limit,
@@ -266,7 +266,7 @@ impl PageScan<'_> {
         slices: &[Slice],
         responses: &BTreeMap<usize, SliceResponses>,
     ) -> Result<BTreeMap<ScanCall, Vec<usize>>, ReplicationError> {
-        let (me, peers) = (self.coordinator.site.node, &*self.coordinator.peers);
+        let (me, peers) = (self.coordinator.context.node, &*self.coordinator.peers);
         let mut calls: BTreeMap<ScanCall, Vec<usize>> = BTreeMap::new();
         for (&index, responses) in responses {
             let plan = &slices[index].plan;
@@ -302,9 +302,10 @@ impl PageScan<'_> {
                 ));
             }
             candidates.sort_by_key(|node| responses.slow.contains(node));
-            let quick = candidates.iter().filter(|node| !responses.slow.contains(node)).count();
+            let responsive =
+                candidates.iter().filter(|node| !responses.slow.contains(node)).count();
             let wait_policy =
-                if quick > missing { WaitPolicy::Hedged } else { WaitPolicy::FullTimeout };
+                if responsive > missing { WaitPolicy::Hedged } else { WaitPolicy::FullTimeout };
             for (position, node_id) in candidates.into_iter().take(missing).enumerate() {
                 let first = responses.record_source.is_none() && position == 0;
                 let rows = if first { ScanDetail::Records } else { ScanDetail::Digests };
@@ -326,27 +327,27 @@ impl PageScan<'_> {
         calls: BTreeMap<ScanCall, Vec<usize>>,
         limit: usize,
     ) {
-        let clock = &*self.coordinator.site.clock;
+        let clock = &*self.coordinator.context.clock;
         let is_strict = slices.iter().all(|slice| slice.plan.fallbacks.is_empty());
         let calls = calls.into_iter().map(|(call, indexes)| async move {
             let request = self.scan_replica(slices, call, &indexes, limit);
-            let answer = match call.wait_policy {
+            let result = match call.wait_policy {
                 WaitPolicy::FullTimeout if is_strict => Some(request.await),
                 WaitPolicy::FullTimeout => {
                     let unresponsive_at = self.coordinator.unresponsive_at(clock.monotonic());
-                    let answer = timeout_at(clock, unresponsive_at, request).await;
-                    Some(answer.unwrap_or(Err(FailureCause::TimedOut)))
+                    let result = timeout_at(clock, unresponsive_at, request).await;
+                    Some(result.unwrap_or(Err(FailureCause::TimedOut)))
                 }
                 WaitPolicy::Hedged => {
-                    let hedge = self.coordinator.patience.hedge * SCAN_HEDGE_FACTOR;
+                    let hedge = self.coordinator.timeouts.hedge * SCAN_HEDGE_FACTOR;
                     timeout_at(clock, deadline_in(clock, hedge), request).await
                 }
             };
-            (call, indexes, answer)
+            (call, indexes, result)
         });
-        for (call, indexes, answer) in join_all(calls).await {
-            match answer {
-                Some(answer) => record_responses(slices, responses, call, &indexes, answer),
+        for (call, indexes, result) in join_all(calls).await {
+            match result {
+                Some(result) => record_responses(slices, responses, call, &indexes, result),
                 None => responses.iter_mut().filter(|(index, _)| indexes.contains(index)).for_each(
                     |(_, responses)| {
                         responses.slow.insert(call.node_id);
@@ -381,11 +382,11 @@ impl PageScan<'_> {
             visibility: query.shown,
         };
         let layout = epoch.0;
-        if node_id == coordinator.site.node {
+        if node_id == coordinator.context.node {
             // Treat a hung local disk like a replica that does not respond.
             let scanned = coordinator.scan_local(layout, scan);
             let scanned =
-                timeout_at(&*coordinator.site.clock, coordinator.deadline(), scanned).await;
+                timeout_at(&*coordinator.context.clock, coordinator.deadline(), scanned).await;
             let scanned = scanned.ok_or_else(|| {
                 FailureCause::Failed("the disk did not respond in time".to_owned())
             })?;
@@ -438,12 +439,12 @@ impl PageScan<'_> {
         }
         let differing = items
             .iter()
-            .filter(|((_, is_prefix), group)| !is_prefix && agreed(group, quorum).is_none());
+            .filter(|((_, is_prefix), group)| !is_prefix && agreed_entry(group, quorum).is_none());
         let differing: Vec<Bytes> = differing.map(|((position, _), _)| position.clone()).collect();
         let mut read = self.read_differing(&slice.routing, &differing).await?;
         let mut prefix_end = None;
         for ((position, is_prefix), group) in items {
-            let entry = match agreed(&group, quorum) {
+            let entry = match agreed_entry(&group, quorum) {
                 Some(entry) => entry,
                 None if is_prefix => {
                     self.resolve_prefix(&slice.routing, &position, &group.items).await?
@@ -500,9 +501,9 @@ fn record_responses(
     responses: &mut BTreeMap<usize, SliceResponses>,
     ScanCall { node_id, rows: request, .. }: ScanCall,
     indexes: &[usize],
-    answer: Result<Vec<SliceRows>, FailureCause>,
+    result: Result<Vec<SliceRows>, FailureCause>,
 ) {
-    match answer {
+    match result {
         Ok(rows) => {
             for (&index, rows) in indexes.iter().zip(rows) {
                 if let Some(responses) = responses.get_mut(&index) {
@@ -532,7 +533,7 @@ fn record_responses(
 
 /// Returns the entry for a position if all replicas agree on it. `Some(None)` means that they agree
 /// that the key is deleted.
-fn agreed(group: &PositionGroup, quorum: usize) -> Option<Option<ScanEntry>> {
+fn agreed_entry(group: &PositionGroup, quorum: usize) -> Option<Option<ScanEntry>> {
     if group.replicas != quorum {
         return None;
     }

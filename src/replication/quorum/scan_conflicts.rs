@@ -45,7 +45,7 @@ impl PageScan<'_> {
         let row = RowKey { table: query.table, routing: routing.clone(), sort: sort.clone() };
         let Some(record) = self.rows.read_row(&row, query).await? else { return Ok(None) };
         let schema = self.coordinator.replica.schema(query.table)?;
-        let live = match schema.facts(&record)?.presence {
+        let live = match schema.record_info(&record)?.presence {
             Presence::Live => true,
             Presence::Hidden => query.shown == ScanVisibility::All,
             Presence::Deleted => false,

@@ -84,7 +84,7 @@ fn skip_prefix(bound: Option<Bytes>, prefix_end: Option<Vec<u8>>) -> Option<Byte
 /// Returns the number of rows to request from a slice in each iteration. The limits grow, because
 /// the same common prefix may occur in every slice, and replicas may disagree on a long run of
 /// tombstones.
-pub(super) fn limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
+pub(super) fn request_limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
     let fraction = max / slices.max(1);
     let share = (fraction + fraction / 4 + 8).max(REQUEST_ROWS_MIN);
     let first = share.min(max.saturating_add(1));
@@ -94,7 +94,7 @@ pub(super) fn limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
 
 /// Returns the slices that must be extended by `limit` rows to complete the page. The result is
 /// empty if the page is complete or has reached its size limit.
-pub(super) fn lagging(slices: &[&SliceProgress], max: usize, limit: usize) -> Vec<usize> {
+pub(super) fn lagging_slices(slices: &[&SliceProgress], max: usize, limit: usize) -> Vec<usize> {
     let Some(bound) = slices.iter().filter_map(|slice| slice.from.as_ref()).min() else {
         return Vec::new();
     };
@@ -175,7 +175,7 @@ fn after(last: Option<&ScanEntry>, first: &ScanEntry) -> Bytes {
 mod tests {
     use bytes::Bytes;
 
-    use super::{BUFFERED_BYTES_MAX, SliceProgress, lagging, limits, page};
+    use super::{BUFFERED_BYTES_MAX, SliceProgress, lagging_slices, page, request_limits};
     use crate::replication::quorum::ScanEntry;
     use crate::replication::quorum::level::{Level, ServiceLevel};
     use crate::replication::replica::scan_codec::{ScanItem, SliceRows};
@@ -184,13 +184,13 @@ mod tests {
 
     /// Returns the scan result of a slice that has one key under each of 1,200 common prefixes.
     fn scan_result(slice: usize, from: &Bytes, limit: usize) -> SliceRows {
-        let key = |folder: usize| Bytes::from(format!("{folder:04}/{slice:02}"));
-        let prefix = |folder: usize| ScanItem::Prefix {
-            prefix: format!("{folder:04}/").into(),
-            witness: key(folder),
+        let key = |prefix_number: usize| Bytes::from(format!("{prefix_number:04}/{slice:02}"));
+        let prefix = |prefix_number: usize| ScanItem::Prefix {
+            prefix: format!("{prefix_number:04}/").into(),
+            witness: key(prefix_number),
             digest: [0; 16],
         };
-        let mut left = (0..1_200).filter(|folder| key(*folder) >= *from);
+        let mut left = (0..1_200).filter(|prefix_number| key(*prefix_number) >= *from);
         let items = left.by_ref().take(limit).map(prefix).collect();
         SliceRows { items, next: left.next().map(key) }
     }
@@ -200,8 +200,8 @@ mod tests {
         let (max, mut iterations) = (1_000, 0);
         let mut slices: Vec<SliceProgress> =
             (0..16).map(|_| SliceProgress::starting_at(Bytes::new())).collect();
-        for limit in limits(max, slices.len()) {
-            let behind = lagging(&slices.iter().collect::<Vec<_>>(), max, limit);
+        for limit in request_limits(max, slices.len()) {
+            let behind = lagging_slices(&slices.iter().collect::<Vec<_>>(), max, limit);
             iterations += usize::from(!behind.is_empty());
             for index in behind {
                 let from = slices[index].from.clone().unwrap();
@@ -236,7 +236,7 @@ mod tests {
             from: Some("b".into()),
         };
 
-        assert_eq!(lagging(&[&slice(record(100))], 10, 64), [0]);
-        assert!(lagging(&[&slice(record(BUFFERED_BYTES_MAX))], 10, 64).is_empty());
+        assert_eq!(lagging_slices(&[&slice(record(100))], 10, 64), [0]);
+        assert!(lagging_slices(&[&slice(record(BUFFERED_BYTES_MAX))], 10, 64).is_empty());
     }
 }

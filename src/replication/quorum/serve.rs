@@ -118,7 +118,7 @@ impl QuorumCoordinator {
                 (ReplicaReply::Electorate { known }, Bytes::new())
             }
             ReplicaRequest::HintStats => {
-                let owners = self.kept.figures().into_iter().collect();
+                let owners = self.hint_ledger.figures().into_iter().collect();
                 (ReplicaReply::HintStats { owners }, Bytes::new())
             }
             ReplicaRequest::Scan { layout, scan } => match self.scan_local(layout, scan).await {
@@ -169,15 +169,15 @@ impl QuorumCoordinator {
         mut bytes: Bytes,
     ) -> ReplicaReply {
         let mut durable = Vec::with_capacity(rows.len());
-        for handed in rows {
-            let length = usize::try_from(handed.inline_length).unwrap_or(usize::MAX);
+        for handoff_row in rows {
+            let length = usize::try_from(handoff_row.inline_length).unwrap_or(usize::MAX);
             if length > bytes.len() {
                 return ReplicaReply::Refused {
                     reason: "the attachment is shorter than the rows' inline data".into(),
                 };
             }
-            let (inline, record, n) = (bytes.split_to(length), handed.record, handed.n);
-            let row = handed.row.key();
+            let (inline, record, n) = (bytes.split_to(length), handoff_row.record, handoff_row.n);
+            let row = handoff_row.row.key();
             let (partition, _) = match self.locate(layout, row.table, &row.routing) {
                 Err(reply) => return reply,
                 Ok(location) => location,
@@ -259,7 +259,7 @@ impl QuorumCoordinator {
             return Ok(());
         }
         probe::sometimes("a read waits for the data directory to be confirmed as current");
-        voter_state.trusted(&*self.site.clock).await
+        voter_state.trusted(&*self.context.clock).await
     }
 
     /// Runs [`QuorumCoordinator::wait_until_trusted`] for every slice of a scan.
@@ -298,7 +298,7 @@ impl QuorumCoordinator {
         table: TableId,
         routing: &[u8],
     ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
-        let me = self.site.node;
+        let me = self.context.node;
         let layout = self.layout.current().ok_or_else(|| ReplicaReply::Refused {
             reason: "the node has no layout yet".to_owned(),
         })?;
@@ -328,7 +328,7 @@ impl QuorumCoordinator {
     /// vote.
     fn locate_as_voter(&self, epoch: u64, row: &RowKey, n: u8) -> Result<Partition, ReplicaReply> {
         let (partition, replica_set) = self.locate(epoch, row.table, &row.routing)?;
-        if replica_set.is_owner(self.site.node, usize::from(n)) && row.table.has_rounds() {
+        if replica_set.is_owner(self.context.node, usize::from(n)) && row.table.has_rounds() {
             return Ok(partition);
         }
         let reason = "the node is not a voter for this row".to_owned();
@@ -347,7 +347,7 @@ impl QuorumCoordinator {
         let Message { body, attachment } = request;
         let CoordinateRequest { layout, row, record, n, level, begun, sent, timeout_millis } =
             decode_request(&body)?;
-        if self.site.millis_since(peer, sent) > timeout_millis {
+        if self.context.millis_since(peer, sent) > timeout_millis {
             let reason = "the forwarded write arrived after its sender had timed out".to_owned();
             return encode_reply(&CoordinateReply::Refused { reason }, Bytes::new());
         }
@@ -358,10 +358,10 @@ impl QuorumCoordinator {
             Ok((partition, replica_set)) => {
                 let n = usize::from(n);
                 let plan = ReplicaPlan::for_replica_set(replica_set, partition, n, level);
-                let me = self.site.node;
+                let me = self.context.node;
                 match plan {
                     Ok(plan) if plan.is_owner(me) || plan.fallbacks.contains(&me) => {
-                        if let Err(error) = self.site.check_clock() {
+                        if let Err(error) = self.context.check_clock() {
                             return encode_reply(&coordinate_reply(Err(error)), Bytes::new());
                         }
                         let write = NewWrite { record, inline: attachment, n, level, begun };
@@ -384,10 +384,10 @@ impl QuorumCoordinator {
 
 fn write_reply(
     written: Result<Option<Version>, ReplicationError>,
-    standing: QuorumStatus,
+    quorum_status: QuorumStatus,
 ) -> Result<ReplicaReply, HandlerError> {
     match written {
-        Ok(newer) => Ok(ReplicaReply::Written { newer: newer.map(Box::new), standing }),
+        Ok(newer) => Ok(ReplicaReply::Written { newer: newer.map(Box::new), quorum_status }),
         Err(ReplicationError::Busy(reason)) => Ok(ReplicaReply::Busy { reason }),
         Err(ReplicationError::ClockSkew(reason)) => Ok(ReplicaReply::ClockSkew { reason }),
         Err(ReplicationError::Rejected(reason) | ReplicationError::TooLate(reason)) => {

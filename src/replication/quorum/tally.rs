@@ -268,11 +268,11 @@ impl ReadTally {
         if responses.len() < self.needed {
             return ReadDecision::Pending;
         }
-        let whole: Vec<Digest> = responses.iter().filter(|t| t.2).map(|t| t.1).collect();
+        let full_digests: Vec<Digest> = responses.iter().filter(|t| t.2).map(|t| t.1).collect();
         let mut fetch = Vec::new();
         for (node, digest, is_full) in &responses {
             // Equal digests imply equal records, so fetch each digest only once.
-            if !is_full && !whole.contains(digest) {
+            if !is_full && !full_digests.contains(digest) {
                 let is_already_fetched =
                     responses.iter().any(|t| fetch.contains(&t.0) && t.1 == *digest);
                 if !is_already_fetched {
@@ -293,13 +293,14 @@ impl ReadTally {
     /// Returns a digest that at least `enough` nodes hold, if one of them sent the full record.
     #[must_use]
     pub fn held_by(&self, enough: usize) -> Option<Digest> {
-        let responses = |state: &ReadState| match state {
+        let digest_of = |state: &ReadState| match state {
             ReadState::Digest(digest) | ReadState::Full(digest) => Some(*digest),
             ReadState::Unknown | ReadState::Failed => None,
         };
-        let whole = self.answers.values().filter(|state| matches!(state, ReadState::Full(_)));
-        whole.filter_map(responses).find(|digest| {
-            self.answers.values().filter(|state| responses(state) == Some(*digest)).count()
+        let full_responses =
+            self.answers.values().filter(|state| matches!(state, ReadState::Full(_)));
+        full_responses.filter_map(digest_of).find(|digest| {
+            self.answers.values().filter(|state| digest_of(state) == Some(*digest)).count()
                 >= enough
         })
     }

@@ -143,15 +143,15 @@ impl QuorumCoordinator {
     ) -> Result<WriteReceipt, ReplicationError> {
         let mut failures = ReplicaFailures::default();
         let mut last = None;
-        let mut candidates = plan.candidates(self.site.node, &*self.peers);
-        if self.site.check_clock().is_err() || self.site.check_own_timestamps().is_err() {
+        let mut candidates = plan.candidates(self.context.node, &*self.peers);
+        if self.context.check_clock().is_err() || self.context.check_own_timestamps().is_err() {
             // This node's clock is unreliable, so try it last.
-            candidates.sort_by_key(|candidate| *candidate == self.site.node);
+            candidates.sort_by_key(|candidate| *candidate == self.context.node);
         }
         while !candidates.is_empty() {
             self.prefer_responsive(plan, &mut candidates).await;
             let candidate = candidates.remove(0);
-            let attempt = if candidate == self.site.node {
+            let attempt = if candidate == self.context.node {
                 match self.coordinate_write(plan, row, write).await {
                     Ok(receipt) => WriteAttempt::Done(receipt),
                     Err(error) if is_node_specific(&error) => WriteAttempt::TryNext(error),
@@ -188,7 +188,7 @@ impl QuorumCoordinator {
 
     /// Prefixes this node's name to a rejection by the local replica.
     fn with_own_name(&self, error: ReplicationError) -> ReplicationError {
-        error.with_node_name(|| self.peers.name_of(self.site.node))
+        error.with_node_name(|| self.peers.name_of(self.context.node))
     }
 
     /// Assigns the version locally, then sends the record to all other replicas concurrently.
@@ -205,11 +205,11 @@ impl QuorumCoordinator {
         write: &NewWrite,
     ) -> Result<WriteReceipt, ReplicationError> {
         if plan.level.is_sloppy() {
-            self.site.check_clock()?;
+            self.context.check_clock()?;
         }
         // With a single replica, no other node has to accept this node's timestamps.
         if plan.owners.len() > 1 {
-            self.site.check_own_timestamps().map_err(|error| self.with_own_name(error))?;
+            self.context.check_own_timestamps().map_err(|error| self.with_own_name(error))?;
         }
         let mut above: Option<Version> = None;
         loop {
@@ -258,14 +258,14 @@ impl QuorumCoordinator {
             write: versioned.clone(),
         };
         let local_write = Some(LocalWrite { answer, instead_of });
-        let (fallback_delay, mut retry) = (self.patience.silent, self.new_retry_state());
+        let (fallback_delay, mut retry) = (self.timeouts.silent, self.new_retry_state());
         let mut may_be_stored = false;
         let mut fanout =
             Fanout::begin_with_local(self, plan, payload(plan), fallback_delay, local_write);
         // Garbage collection asks only the replicas whether a record references an extent, so a
         // fallback node is not enough.
         let requires_replicas =
-            above.is_some() && self.replica.schema(row.table)?.facts(&record)?.names_extents;
+            above.is_some() && self.replica.schema(row.table)?.record_info(&record)?.names_extents;
         loop {
             if requires_replicas {
                 fanout.require_replica_majority();
@@ -287,7 +287,7 @@ impl QuorumCoordinator {
             fanout = Fanout::begin(self, &plan, payload(&plan), fallback_delay);
         }
         let served = ServiceLevel { level: plan.level, degraded: fanout.is_degraded() };
-        let newer = fanout.answers().iter().filter_map(|response| match &response.remark {
+        let newer = fanout.responses().iter().filter_map(|response| match &response.remark {
             Some(Remark::Newer(newer)) => Some(&**newer),
             _ => None,
         });
@@ -302,7 +302,7 @@ impl QuorumCoordinator {
     /// Returns the role in which this node stores a write that it coordinates: replica or fallback
     /// node.
     fn local_purpose(&self, plan: &ReplicaPlan, begun: HybridTime) -> WritePurpose {
-        if plan.is_owner(self.site.node) {
+        if plan.is_owner(self.context.node) {
             return WritePurpose::Client { begun };
         }
         let is_down = |replica: &&NodeId| self.peers.liveness(**replica) == Liveness::Down;
@@ -329,12 +329,12 @@ impl QuorumCoordinator {
             Err(reply) => return Err(ReplicationError::Busy(reply.reason())),
         }
         let (record_sender, record_receiver) = oneshot::channel();
-        let me = self.site.node;
+        let me = self.context.node;
         let quorum_status = self.quorum_status(plan.partition);
         match select(record_receiver, self.spawn_local_write(local_write, record_sender)).await {
             Either::Left((Ok(record), local)) => {
                 let answer =
-                    local.map(move |result| local_answer(me, quorum_status, result)).boxed();
+                    local.map(move |result| local_response(me, quorum_status, result)).boxed();
                 Ok((record, answer))
             }
             // The local replica rejected the write before assigning a version, so nothing was
@@ -344,7 +344,7 @@ impl QuorumCoordinator {
             // channel.
             Either::Right((result, mut record_receiver)) => match record_receiver.try_recv() {
                 Ok(record) => {
-                    let answer = local_answer(me, quorum_status, result);
+                    let answer = local_response(me, quorum_status, result);
                     Ok((record, futures_util::future::ready(answer).boxed()))
                 }
                 Err(_) => Err(versioning_error(result)),
@@ -366,7 +366,7 @@ impl QuorumCoordinator {
         let (above, epoch) = (above.cloned(), Some(plan.keepers.epoch()));
         let (result_sender, result_receiver) = oneshot::channel();
         let task = async move {
-            let versioned = move |record| match record_sender.send(record) {
+            let on_versioned = move |record| match record_sender.send(record) {
                 Ok(()) => CallerWaiting::Yes,
                 Err(_) => CallerWaiting::No,
             };
@@ -379,9 +379,10 @@ impl QuorumCoordinator {
                 inline: &inline,
                 epoch,
             };
-            let mint = coordinator.replica.mint(write, above.as_ref(), versioned);
+            let local_write = coordinator.replica.mint(write, above.as_ref(), on_versioned);
             // Treat a hung local disk like a replica that does not respond.
-            let result = timeout_at(&*coordinator.site.clock, coordinator.deadline(), mint).await;
+            let result =
+                timeout_at(&*coordinator.context.clock, coordinator.deadline(), local_write).await;
             let result = result.unwrap_or_else(|| {
                 Err(ReplicationError::Unavailable {
                     answered: 0,
@@ -396,7 +397,7 @@ impl QuorumCoordinator {
                 coordinator.diverged.mark(partition);
             }
         };
-        self.site.tasks.spawn("minting", task.boxed()).detach();
+        self.context.tasks.spawn("minting", task.boxed()).detach();
         result_receiver
             .map(|result| result.unwrap_or_else(|_| Err(StoreError::Stopping.into())))
             .boxed()
@@ -418,7 +419,7 @@ const fn is_node_specific(error: &ReplicationError) -> bool {
     )
 }
 
-fn local_answer(
+fn local_response(
     node: NodeId,
     quorum_status: QuorumStatus,
     result: Result<(), ReplicationError>,
@@ -429,8 +430,8 @@ fn local_answer(
         // The batch was already queued, so after a failed sync the record may or may not be on
         // disk.
         Err(error) => {
-            let refusal = Rejection::Other(FailureCause::Failed(error.to_string()));
-            (WriteAnswer::Uncertain, Some(Remark::Rejection(refusal)))
+            let rejection = Rejection::Other(FailureCause::Failed(error.to_string()));
+            (WriteAnswer::Uncertain, Some(Remark::Rejection(rejection)))
         }
     };
     WriteResponse { node, answer, remark }

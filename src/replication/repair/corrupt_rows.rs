@@ -151,7 +151,7 @@ impl Coordinator {
         }
         let (record, flags) = (record_of(&value), RowFlags::of(&value));
         let plan = ReplicaPlan::for_row(&self.layout, row, usize::from(flags.n), Level::All)?;
-        let others = plan.owners.iter().filter(|replica| **replica != self.site.node);
+        let others = plan.owners.iter().filter(|replica| **replica != self.context.node);
         let requests = others.map(|&replica| self.fetch_for_repair(replica, &plan, row));
         let responses = futures_util::future::join_all(requests).await;
         let (mut responded, all, mut failure) = (0, responses.len(), None);
@@ -167,7 +167,7 @@ impl Coordinator {
             return Err(error);
         }
         let is_in_flight = self.is_recent_decision(row, &record)?;
-        if responded < all || all == 0 || !plan.is_owner(self.site.node) || is_in_flight {
+        if responded < all || all == 0 || !plan.is_owner(self.context.node) || is_in_flight {
             return Ok(RepairOutcome::Deferred);
         }
         tracing::error!(
@@ -183,8 +183,8 @@ impl Coordinator {
     /// Returns whether Paxos wrote the record so recently that it may still be in flight to other
     /// replicas. This node's accept may then still count toward a majority.
     fn is_recent_decision(&self, row: &RowKey, record: &Bytes) -> Result<bool, ReplicationError> {
-        let facts = self.replica.schema(row.table)?.facts(record)?;
-        let age = self.site.now().millis().saturating_sub(facts.ballot.time.millis());
+        let facts = self.replica.schema(row.table)?.record_info(record)?;
+        let age = self.context.now().millis().saturating_sub(facts.ballot.time.millis());
         Ok(facts.lineage.is_some() && u128::from(age) < ACCEPT_FLIGHT_TIME_MAX.as_millis())
     }
 
@@ -277,7 +277,7 @@ impl Coordinator {
             }
             from = next;
             let backpressure = Duration::from_millis(u64::from(self.replica.pause_millis()));
-            self.site.clock.sleep(backpressure.max(PAGE_PAUSE)).await;
+            self.context.clock.sleep(backpressure.max(PAGE_PAUSE)).await;
         }
         Ok(())
     }

@@ -97,8 +97,8 @@ impl HintRow {
         write: &RowWrite<'_>,
         rows: &Rows,
     ) -> Result<(), ReplicationError> {
-        let name = HintKey { target, partition: write.partition, row: write.row.clone() };
-        let key = name.key();
+        let hint_key = HintKey { target, partition: write.partition, row: write.row.clone() };
+        let key = hint_key.key();
         // Include uncommitted batches, because the first write may not be durable yet.
         if let Some(existing) = rows.newest(Family::Hints, &key)? {
             self.since = self.since.min(Self::decode(&existing)?.since);
@@ -149,12 +149,12 @@ mod tests {
         assert_eq!(HintRow::decode(&stored).unwrap(), expected);
     }
 
-    /// Returns the batch that a write started at `begun` adds for the target replica of `name`.
-    fn hint_batch(rows: &Rows, name: &HintKey, begun: HybridTime) -> Batch {
-        let (target, empty) = (name.target, Bytes::new());
+    /// Returns the batch that a write started at `begun` adds for the target replica of `hint_key`.
+    fn hint_batch(rows: &Rows, hint_key: &HintKey, begun: HybridTime) -> Batch {
+        let (target, empty) = (hint_key.target, Bytes::new());
         let write = RowWrite {
-            row: &name.row,
-            partition: name.partition,
+            row: &hint_key.row,
+            partition: hint_key.partition,
             n: 3,
             purpose: WritePurpose::Hinted { owner: target, begun },
             record: &empty,
@@ -175,14 +175,14 @@ mod tests {
         let routing = Bytes::from_static(&[7; 18]);
         let row = RowKey { table: TableId::Kv, routing, sort: Bytes::from_static(b"key") };
         let target = NodeId::from_bytes([2; 16]);
-        let name = HintKey { target, partition: Partition(3), row };
+        let hint_key = HintKey { target, partition: Partition(3), row };
 
         // This write is queued, but it is not committed until the test yields.
-        let first = rows.commit(hint_batch(&rows, &name, HybridTime(5))).now_or_never();
+        let first = rows.commit(hint_batch(&rows, &hint_key, HybridTime(5))).now_or_never();
         assert!(first.is_none(), "{first:?}");
-        rows.commit(hint_batch(&rows, &name, HybridTime(9))).await.unwrap();
+        rows.commit(hint_batch(&rows, &hint_key, HybridTime(9))).await.unwrap();
 
-        let hint = rows.get(Family::Hints, &name.key()).unwrap().unwrap();
+        let hint = rows.get(Family::Hints, &hint_key.key()).unwrap().unwrap();
         assert_eq!(HintRow::decode(&hint).unwrap().since, HybridTime(5));
     }
 
@@ -191,7 +191,7 @@ mod tests {
         fn hint_key_round_trips(
             target: [u8; 16], partition: u32, table in 0..4_usize, routing: Vec<u8>, sort: Vec<u8>,
         ) {
-            let name = HintKey {
+            let hint_key = HintKey {
                 target: NodeId::from_bytes(target),
                 partition: Partition::from_be_bytes(partition.to_be_bytes()),
                 row: RowKey {
@@ -201,7 +201,7 @@ mod tests {
                 },
             };
 
-            prop_assert_eq!(HintKey::parse(&name.key()), Some(name));
+            prop_assert_eq!(HintKey::parse(&hint_key.key()), Some(hint_key));
         }
 
         #[test]

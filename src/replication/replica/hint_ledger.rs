@@ -110,13 +110,14 @@ impl HintTotals {
         self.recent.entry(target).or_default().add(more);
     }
 
-    /// Replaces the totals of the replica `of` with `counted`. If `of` is `None`, replaces the
+    /// Replaces the totals of the replica `only_target` with `counted`. If `only_target` is `None`, replaces the
     /// totals of all replicas.
-    fn replace(&mut self, of: Option<NodeId>, counted: BTreeMap<NodeId, HintStats>) {
-        self.by_target.retain(|target, _| of.is_some_and(|of| of != *target));
+    fn replace(&mut self, only_target: Option<NodeId>, counted: BTreeMap<NodeId, HintStats>) {
+        self.by_target
+            .retain(|target, _| only_target.is_some_and(|only_target| only_target != *target));
         self.by_target.extend(counted);
         for (target, recent) in &self.recent {
-            if of.is_none_or(|of| of == *target) {
+            if only_target.is_none_or(|only_target| only_target == *target) {
                 self.by_target.entry(*target).or_default().add(recent);
             }
         }
@@ -142,15 +143,15 @@ impl HintLedger {
         self.totals.lock().recent.clear();
     }
 
-    /// Replaces the estimate for the replica `of` with `counted`. If `of` is `None`, replaces the
+    /// Replaces the estimate for the replica `only_target` with `counted`. If `only_target` is `None`, replaces the
     /// estimates for all replicas.
     pub(in crate::replication) fn end_count(
         &self,
-        of: Option<NodeId>,
+        only_target: Option<NodeId>,
         counted: BTreeMap<NodeId, HintStats>,
     ) {
         let mut totals = self.totals.lock();
-        totals.replace(of, counted);
+        totals.replace(only_target, counted);
         update_gauges(&totals.by_target);
     }
 
@@ -218,7 +219,7 @@ mod tests {
     use crate::causality::HybridTime;
     use crate::types::NodeId;
 
-    fn figures(rows: u64, oldest: u64) -> HintStats {
+    fn stats(rows: u64, oldest: u64) -> HintStats {
         HintStats { rows, bytes: rows * 10, oldest: Some(HybridTime(oldest)), damaged: 0 }
     }
 
@@ -226,20 +227,17 @@ mod tests {
     fn hints_added_during_a_count_are_included() {
         let [one, other] = [1, 2].map(|number| NodeId::from_bytes([number; 16]));
         let mut totals = HintTotals::default();
-        totals.add(one, &figures(1, 5));
-        totals.add(other, &figures(1, 6));
+        totals.add(one, &stats(1, 5));
+        totals.add(other, &stats(1, 6));
 
         totals.recent.clear();
-        totals.add(one, &figures(1, 9));
+        totals.add(one, &stats(1, 9));
         // The scan finished before the last hint was written.
         totals.replace(Some(one), BTreeMap::new());
 
-        assert_eq!(
-            totals.by_target,
-            BTreeMap::from([(one, figures(1, 9)), (other, figures(1, 6))])
-        );
-        totals.replace(None, BTreeMap::from([(one, figures(3, 2))]));
-        assert_eq!(totals.by_target, BTreeMap::from([(one, figures(4, 2))]));
+        assert_eq!(totals.by_target, BTreeMap::from([(one, stats(1, 9)), (other, stats(1, 6))]));
+        totals.replace(None, BTreeMap::from([(one, stats(3, 2))]));
+        assert_eq!(totals.by_target, BTreeMap::from([(one, stats(4, 2))]));
         totals.recent.clear();
         totals.replace(Some(one), BTreeMap::new());
         assert_eq!(totals.by_target, BTreeMap::new());

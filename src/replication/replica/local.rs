@@ -75,11 +75,11 @@ pub struct ReplicaParts {
 pub struct Replica {
     pub(in crate::replication) rows: Rows,
     tables: Tables,
-    pub(in crate::replication) site: Arc<NodeContext>,
+    pub(in crate::replication) context: Arc<NodeContext>,
     pub(in crate::replication) guards: Vec<Arc<dyn Guard>>,
-    companions: BTreeMap<TableId, Arc<dyn WriteHook>>,
+    write_hooks: BTreeMap<TableId, Arc<dyn WriteHook>>,
     watchers: BTreeMap<TableId, Watcher>,
-    standings: Arc<LocalStatus>,
+    local_status: Arc<LocalStatus>,
     pub(in crate::replication) corrupt_rows: RepairQueue<Partition>,
     /// Rows for which a promise or a fence blocks the value that other replicas hold.
     pub(in crate::replication) contested_rows: RepairQueue<ContestedRow>,
@@ -95,14 +95,14 @@ fn row_hash(key: &[u8]) -> u64 {
 /// cancelled after its dot was exposed, the guard retires all actors so that the dot is never
 /// reused.
 struct PendingDotGuard<'a> {
-    site: &'a NodeContext,
+    context: &'a NodeContext,
     is_exposed: AtomicBool,
 }
 
 impl Drop for PendingDotGuard<'_> {
     fn drop(&mut self) {
         if *self.is_exposed.get_mut() {
-            self.site.retire_actors();
+            self.context.retire_actors();
         }
     }
 }
@@ -137,16 +137,24 @@ impl Replica {
     /// Creates the local replica.
     #[must_use]
     pub fn new(parts: ReplicaParts) -> Arc<Self> {
-        let ReplicaParts { rows, tables, site, guards, companions, watchers, standings } = parts;
+        let ReplicaParts {
+            rows,
+            tables,
+            site: context,
+            guards,
+            companions: write_hooks,
+            watchers,
+            standings: local_status,
+        } = parts;
         let (corrupt_rows, contested_rows) = (RepairQueue::default(), RepairQueue::default());
         Arc::new(Self {
             rows,
             tables,
-            site,
+            context,
             guards,
-            companions,
+            write_hooks,
             watchers,
-            standings,
+            local_status,
             corrupt_rows,
             contested_rows,
         })
@@ -155,13 +163,13 @@ impl Replica {
     /// Returns this node's voter configuration state.
     #[must_use]
     pub fn electorates(&self) -> &VoterState {
-        &self.standings.electorates
+        &self.local_status.electorates
     }
 
     /// Returns the quorum and voting status of this node's partitions.
     #[must_use]
     pub const fn standings(&self) -> &Arc<LocalStatus> {
-        &self.standings
+        &self.local_status
     }
 
     /// Returns the queue of local rows that failed their checksum.
@@ -187,21 +195,21 @@ impl Replica {
     pub(in crate::replication) fn run_guards(
         &self,
         write: &RowWrite<'_>,
-        facts: &RecordInfo,
+        info: &RecordInfo,
         stamp: Option<Stamp>,
         value: Option<&[u8]>,
     ) -> Result<Verdict, ReplicationError> {
-        self.standings.check_epoch(write.row.table, write.partition, write.epoch)?;
+        self.local_status.check_epoch(write.row.table, write.partition, write.epoch)?;
         let incoming = IncomingWrite {
             row: write.row,
             partition: write.partition,
             purpose: write.purpose,
             stamp,
-            bucket_epoch: facts.bucket_epoch,
+            bucket_epoch: info.bucket_epoch,
             bytes: (write.record.len() + write.inline.len()) as u64,
             held: value.is_some(),
-            is_rewritten: facts.origin != facts.ballot,
-            brings_bytes: facts.brings_bytes,
+            is_rewritten: info.origin != info.ballot,
+            brings_bytes: info.brings_bytes,
         };
         let mut verdict = Verdict::Take;
         for guard in &self.guards {
@@ -234,16 +242,16 @@ impl Replica {
         &self,
         write: &RowWrite<'_>,
         schema: &dyn Schema,
-        facts: &RecordInfo,
+        info: &RecordInfo,
         value: Option<&[u8]>,
     ) -> Result<(), ReplicationError> {
         if write.purpose.begun().is_none() {
             return Ok(());
         }
-        let Err(skew_error) = self.site.check_timestamp(facts.stamp.time) else { return Ok(()) };
-        let local = value.map(|value| schema.facts(record_in(value))).transpose()?;
+        let Err(skew_error) = self.context.check_timestamp(info.stamp.time) else { return Ok(()) };
+        let local = value.map(|value| schema.record_info(record_in(value))).transpose()?;
         let local = local.map_or(0, |local| local.stamp.time.millis());
-        let step = facts.stamp.time.millis().saturating_sub(local);
+        let step = info.stamp.time.millis().saturating_sub(local);
         if u128::from(step) <= CLOCK_DRIFT_MAX.as_millis() { Ok(()) } else { Err(skew_error) }
     }
 
@@ -254,13 +262,13 @@ impl Replica {
     /// fails.
     pub async fn write(&self, write: RowWrite<'_>) -> Result<WriteResult, ReplicationError> {
         let schema = Arc::clone(self.schema(write.row.table)?);
-        let facts = schema.facts(write.record)?;
+        let info = schema.record_info(write.record)?;
         let mode = self.replication_mode(write.row.table, &write.row.routing);
-        let uses_paxos = mode.heeds_rounds_of(facts.ballot.era);
-        if facts.lineage.is_some() && uses_paxos {
-            return self.replay(write, facts.ballot).await;
+        let uses_paxos = mode.heeds_rounds_of(info.ballot.era);
+        if info.lineage.is_some() && uses_paxos {
+            return self.replay(write, info.ballot).await;
         }
-        check_inline(facts.inline, write.inline)?;
+        check_inline(info.inline, write.inline)?;
         self.check_commit_queue(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
@@ -268,15 +276,15 @@ impl Replica {
         let (changed, written) = self
             .rows
             .update(write.row.table.family(), key.clone(), |value| {
-                self.check_clock(&write, &*schema, &facts, value)?;
-                if may_be_contested && self.is_promised_above(write.row, &key, facts.ballot)? {
+                self.check_clock(&write, &*schema, &info, value)?;
+                if may_be_contested && self.is_promised_above(write.row, &key, info.ballot)? {
                     self.mark_contested(&write)?;
                     return Err(ReplicationError::Contested);
                 }
-                self.check_bucket_epoch(&write, &facts, &key, value)?;
+                self.check_bucket_epoch(&write, &info, &key, value)?;
                 let local = value.map(record_in);
-                let incoming = match self.run_guards(&write, &facts, Some(facts.stamp), value)? {
-                    Verdict::TakeAbove(watermark) if facts.oldest <= watermark => schema
+                let incoming = match self.run_guards(&write, &info, Some(info.stamp), value)? {
+                    Verdict::TakeAbove(watermark) if info.oldest <= watermark => schema
                         .above(local, write.record, watermark)?
                         .unwrap_or_else(|| write.record.clone()),
                     Verdict::Take | Verdict::TakeAbove(_) => write.record.clone(),
@@ -286,12 +294,12 @@ impl Replica {
                         return Ok(RowUpdate { batch: Batch::new(), outcome: (None, written) });
                     }
                 };
-                let merging = schema.merge_or_replace(local, &incoming)?;
+                let merge_outcome = schema.merge_or_replace(local, &incoming)?;
                 let prepared =
-                    self.prepare_change(&write, &key, value, &incoming, merging.merged)?;
+                    self.prepare_change(&write, &key, value, &incoming, merge_outcome.merged)?;
                 let current = prepared.changed.as_deref().or(local);
                 let knew_more = current.is_some_and(|current| *current != write.record[..]);
-                let written = WriteResult { newer: merging.newer, knew_more };
+                let written = WriteResult { newer: merge_outcome.newer, knew_more };
                 let outcome = (prepared.changed, written);
                 Ok::<_, ReplicationError>(RowUpdate { batch: prepared.batch, outcome })
             })
@@ -315,25 +323,26 @@ impl Replica {
         on_versioned: impl FnOnce(Bytes) -> CallerWaiting + Send,
     ) -> Result<(), ReplicationError> {
         let schema = Arc::clone(self.schema(write.row.table)?);
-        let facts = schema.facts(write.record)?;
-        check_inline(facts.inline, write.inline)?;
+        let info = schema.record_info(write.record)?;
+        check_inline(info.inline, write.inline)?;
         self.check_commit_queue(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
-        let site = Arc::clone(&self.site);
+        let context = Arc::clone(&self.context);
         let actor_key = (write.row.table, row_hash(&key));
         // If the write aborts, other replicas may hold a dot that this node has not stored.
-        let dot_guard = PendingDotGuard { site: &self.site, is_exposed: AtomicBool::new(false) };
+        let dot_guard =
+            PendingDotGuard { context: &self.context, is_exposed: AtomicBool::new(false) };
         let updated = self
             .rows
             .update(write.row.table.family(), key.clone(), |value| {
-                self.run_guards(&write, &facts, None, value)?;
-                self.check_bucket_epoch(&write, &facts, &key, value)?;
+                self.run_guards(&write, &info, None, value)?;
+                self.check_bucket_epoch(&write, &info, &key, value)?;
                 let mut clock = HybridTime::default();
-                site.observe_commit_failures(self.rows.failures());
+                context.observe_commit_failures(self.rows.failures());
                 let assigned = schema.mint(value.map(record_in), write.record, &mut |current| {
                     let (version, time) =
-                        site.assign_version(actor_key, current, above, facts.ballot.era);
+                        context.assign_version(actor_key, current, above, info.ballot.era);
                     clock = time;
                     version
                 })?;
@@ -368,7 +377,7 @@ impl Replica {
         merged: MergeEffect,
     ) -> Result<PreparedChange, ReplicationError> {
         let mut batch = Batch::new();
-        if let WritePurpose::Hinted { owner, begun } = write.purpose
+        if let WritePurpose::Hinted { owner: target, begun } = write.purpose
             && !is_planted(Mutation::DropHints)
         {
             let stored_record = match &merged {
@@ -378,7 +387,7 @@ impl Replica {
             let bytes = self.total_size(write.row.table, stored_record)?;
             // Write the hint even if the record is unchanged, because the record may have been
             // stored for a different replica.
-            HintRow::of(write, begun, bytes).put(&mut batch, owner, write, &self.rows)?;
+            HintRow::of(write, begun, bytes).put(&mut batch, target, write, &self.rows)?;
         }
         let MergeEffect::Changed { record, bytes, presence } = merged else {
             return Ok(PreparedChange { batch, changed: None });
@@ -412,7 +421,7 @@ impl Replica {
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<DataPresence, ReplicationError> {
-        match self.companions.get(&change.row.table) {
+        match self.write_hooks.get(&change.row.table) {
             Some(hook) => hook.accompany(change, batch),
             None => Ok(DataPresence::All),
         }
@@ -502,14 +511,14 @@ impl Replica {
         let key = row.stored(partition);
         if row.table.has_rounds() {
             let schema = self.schema(row.table)?;
-            if schema.facts(record_in(value))?.lineage.is_some() {
-                let purged = self.standings.ground(row.table, partition).purged;
+            if schema.record_info(record_in(value))?.lineage.is_some() {
+                let purged = self.local_status.vote_state(row.table, partition).purged;
                 self.retire_votes(row.table, &key, value, purged, batch)?;
             }
         }
-        self.site.retire_row_actor((row.table, row_hash(&key)));
+        self.context.retire_row_actor((row.table, row_hash(&key)));
         update_merkle_tree(batch, row, partition, (Some(value), None));
-        if let Some(hook) = self.companions.get(&row.table) {
+        if let Some(hook) = self.write_hooks.get(&row.table) {
             hook.discard(row, record_in(value), batch);
         }
         batch.delete(row.table.family(), key.clone());
@@ -528,7 +537,7 @@ impl Replica {
         table: TableId,
         record: &[u8],
     ) -> Result<crate::causality::Stamp, ReplicationError> {
-        Ok(self.schema(table)?.facts(record)?.stamp)
+        Ok(self.schema(table)?.record_info(record)?.stamp)
     }
 
     /// Returns how many milliseconds a background sender should pause before its next batch, to
@@ -579,15 +588,16 @@ mod tests {
         let tasks = Arc::new(TokioTasks::current());
         let environment =
             (Arc::new(OsClock::new()) as _, Arc::new(OsEntropy::new()) as _, tasks as _);
-        let site =
+        let context =
             NodeContext::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), environment);
-        let mint =
-            |current: Option<&Version>| site.assign_version((TableId::Kv, 5), current, None, 0).0;
+        let mint = |current: Option<&Version>| {
+            context.assign_version((TableId::Kv, 5), current, None, 0).0
+        };
         let first = mint(None);
 
-        drop(PendingDotGuard { site: &site, is_exposed: AtomicBool::new(false) });
+        drop(PendingDotGuard { context: &context, is_exposed: AtomicBool::new(false) });
         let after_a_failed_read = mint(Some(&first));
-        drop(PendingDotGuard { site: &site, is_exposed: AtomicBool::new(true) });
+        drop(PendingDotGuard { context: &context, is_exposed: AtomicBool::new(true) });
         let after_a_lost_write = mint(Some(&after_a_failed_read));
 
         assert_eq!(after_a_failed_read.dot.actor, first.dot.actor);

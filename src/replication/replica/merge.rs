@@ -82,8 +82,8 @@ pub(in crate::replication) fn merge_copies<R: Record>(
     let bytes = match merged.inline() {
         None => InlineSource::Deleted,
         Some(_) if !incoming_wins && current.record.inline().is_some() => InlineSource::Existing,
-        Some(facts) => match incoming_inline {
-            Some(incoming) if incoming == facts => InlineSource::Incoming(facts),
+        Some(info) => match incoming_inline {
+            Some(incoming) if incoming == info => InlineSource::Incoming(info),
             _ => InlineSource::Existing,
         },
     };
@@ -268,9 +268,9 @@ mod tests {
         let (first, next) = (newer(1, 5, Some(5)), newer(1, 6, Some(5)));
         let incoming = EncodedRecord::<Older>::read(&first).unwrap();
 
-        let merging = merge_copies(None, &incoming).unwrap();
+        let outcome = merge_copies(None, &incoming).unwrap();
 
-        assert!(matches!(merging.merged, MergeEffect::Changed { record, .. } if record == first));
+        assert!(matches!(outcome.merged, MergeEffect::Changed { record, .. } if record == first));
         // The second write is concurrent with the first.
         let both = decode_format::<Newer>(&merged::<Older>(&first, &next)).unwrap();
         assert_eq!(both.first, Some(5));
@@ -296,9 +296,9 @@ mod tests {
         let decided = Version::decided(ballot, Lineage::EMPTY, None);
 
         let versioned = schema.mint(None, &request, &mut |_| version(2, 7)).unwrap().record;
-        let encode_preserving = schema.versioned(&request, decided.clone()).unwrap();
+        let with_ballot = schema.versioned(&request, decided.clone()).unwrap();
 
-        for (record, version) in [(versioned, version(2, 7)), (encode_preserving, decided)] {
+        for (record, version) in [(versioned, version(2, 7)), (with_ballot, decided)] {
             let record = decode_format::<Newer>(&record).unwrap();
             assert_eq!((record.first, record.version), (Some(5), version));
         }

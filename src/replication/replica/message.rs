@@ -112,7 +112,11 @@ pub(crate) enum ReplicaRequest {
 pub(crate) enum ReplicaReply {
     /// The record was merged and is durable. `newer` is the version of the stored record if that
     /// record is newer.
-    Written { newer: Option<Box<Version>>, standing: QuorumStatus },
+    Written {
+        newer: Option<Box<Version>>,
+        #[serde(rename = "standing")]
+        quorum_status: QuorumStatus,
+    },
     /// Whether each row is now durable, and how long the sender should pause before the next batch.
     Taken { durable: Vec<bool>, pause_millis: u32 },
     /// The record, if it exists. The attachment holds the inline bytes.

@@ -129,11 +129,11 @@ impl Replica {
     pub(in crate::replication) fn check_bucket_epoch(
         &self,
         write: &RowWrite<'_>,
-        facts: &RecordInfo,
+        info: &RecordInfo,
         key: &Bytes,
         value: Option<&[u8]>,
     ) -> Result<(), ReplicationError> {
-        let Some(epoch) = facts.bucket_epoch.filter(|_| is_last_write_wins(write)) else {
+        let Some(epoch) = info.bucket_epoch.filter(|_| is_last_write_wins(write)) else {
             return Ok(());
         };
         let paxos_epoch = self.latest_paxos_epoch(write.row, key, value.map(record_in))?;

@@ -176,8 +176,8 @@ impl NodeContext {
     /// Returns [`ReplicationError::ClockSkew`] if the HLC is too far ahead of the peers' clocks.
     pub(crate) fn check_own_timestamps(&self) -> Result<(), ReplicationError> {
         let last = self.hybrid.lock().last().millis();
-        let theirs = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
-        let ahead = last.saturating_sub(theirs.max(self.clock.wall().0));
+        let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
+        let ahead = last.saturating_sub(peer_millis.max(self.clock.wall().0));
         if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() {
             return Ok(());
         }

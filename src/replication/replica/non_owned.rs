@@ -40,8 +40,8 @@ impl Replica {
     ) -> Result<bool, ReplicationError> {
         self.standings().check_epoch(row.table, partition, Some(non_owned.epoch))?;
         let mut has_hint = false;
-        for &owner in non_owned.hint_targets {
-            let hint = HintKey { target: owner, partition, row: row.clone() };
+        for &target in non_owned.hint_targets {
+            let hint = HintKey { target, partition, row: row.clone() };
             has_hint |= self.rows.newest(Family::Hints, &hint.key())?.is_some();
         }
         Ok(has_hint)
@@ -54,26 +54,27 @@ impl Replica {
     /// Returns an error if storage fails.
     pub(crate) async fn retire_hint(
         &self,
-        name: &HintKey,
+        hint_key: &HintKey,
         digest: [u8; 16],
         non_owned: Option<NonOwnedRow<'_>>,
     ) -> Result<bool, ReplicationError> {
-        let key = name.row.stored(name.partition);
+        let key = hint_key.row.stored(hint_key.partition);
         self.rows
-            .update(name.row.table.family(), key, |value| {
+            .update(hint_key.row.table.family(), key, |value| {
                 let mut batch = Batch::new();
                 if value.map(|value| digest_of(record_in(value))) != Some(digest) {
                     return Ok(RowUpdate { batch, outcome: false });
                 }
-                batch.delete(Family::Hints, name.key());
+                batch.delete(Family::Hints, hint_key.key());
                 let Some(non_owned) = non_owned else {
                     return Ok(RowUpdate { batch, outcome: true });
                 };
-                let is_needed = self.has_other_hint(&name.row, name.partition, non_owned)?;
+                let is_needed =
+                    self.has_other_hint(&hint_key.row, hint_key.partition, non_owned)?;
                 if is_needed && !is_planted(Mutation::GuestForOneOnly) {
                     probe::sometimes("a hinted row is retained for another replica");
                 } else {
-                    self.remove(&name.row, name.partition, value, &mut batch)?;
+                    self.remove(&hint_key.row, hint_key.partition, value, &mut batch)?;
                 }
                 Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
             })

@@ -44,22 +44,22 @@ impl Replica {
             let Some(record) = value.as_ref().map(record_of) else {
                 return Ok(RowContents::default());
             };
-            let facts = match want {
-                ReadDetail::RecordAndBytes => self.schema(row.table)?.facts(&record)?.inline,
+            let info = match want {
+                ReadDetail::RecordAndBytes => self.schema(row.table)?.record_info(&record)?.inline,
                 ReadDetail::Record | ReadDetail::Digest => None,
             };
-            if facts.is_none() {
+            if info.is_none() {
                 return Ok(RowContents { record: Some(record), inline: Bytes::new() });
             }
             if let Cached::Known(inline) = self.rows.meta().get_cached(Family::Inline, &key)? {
                 let inline = inline.unwrap_or_default();
-                if check_inline(facts, &inline).is_ok() {
+                if check_inline(info, &inline).is_ok() {
                     return Ok(RowContents { record: Some(record), inline });
                 }
             }
         }
         let (replica, row) = (Arc::clone(self), row.clone());
-        let read = blocking(&self.site.tasks, move || replica.read(&row, partition, want)).await;
+        let read = blocking(&self.context.tasks, move || replica.read(&row, partition, want)).await;
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
@@ -79,7 +79,7 @@ impl Replica {
         if row.table.has_bytes_within()
             && want == ReadDetail::Record
             && let Some(record) = &contents.record
-            && let Err(error) = self.schema(row.table)?.facts(record)
+            && let Err(error) = self.schema(row.table)?.record_info(record)
         {
             self.corrupt_rows.enqueue(row, partition);
             return Err(error.into());
@@ -109,12 +109,12 @@ impl Replica {
             if want != ReadDetail::RecordAndBytes {
                 return Ok(RowContents { record: Some(record), inline: Bytes::new() });
             }
-            let Some(facts) = self.schema(row.table)?.facts(&record)?.inline else {
+            let Some(info) = self.schema(row.table)?.record_info(&record)?.inline else {
                 return Ok(RowContents { record: Some(record), inline: Bytes::new() });
             };
             let inline = self.rows.get(Family::Inline, &key)?.unwrap_or_default();
             let unchecked = is_planted(Mutation::InlineUnchecked);
-            if check_inline(Some(facts), &inline).is_ok() || unchecked {
+            if check_inline(Some(info), &inline).is_ok() || unchecked {
                 return Ok(RowContents { record: Some(record), inline });
             }
         }
@@ -135,7 +135,7 @@ impl Replica {
         record: &[u8],
     ) -> Result<usize, ReplicationError> {
         let inline_length =
-            self.schema(table)?.facts(record)?.inline.map_or(0, |facts| facts.length);
+            self.schema(table)?.record_info(record)?.inline.map_or(0, |info| info.length);
         Ok(record.len() + inline_length as usize)
     }
 
@@ -151,7 +151,7 @@ impl Replica {
         record: &Bytes,
         inline: &Bytes,
     ) -> Result<(), ReplicationError> {
-        check_inline(self.schema(row.table)?.facts(record)?.inline, inline)?;
+        check_inline(self.schema(row.table)?.record_info(record)?.inline, inline)?;
         let key = row.stored(partition);
         self.rows
             .update(row.table.family(), key.clone(), |value| {
@@ -175,7 +175,7 @@ impl Replica {
     ) -> Result<Vec<SliceRows>, ReplicationError> {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
-        blocking(&self.site.tasks, move || {
+        blocking(&self.context.tasks, move || {
             scan.slices
                 .iter()
                 .zip(&partitions)
@@ -193,12 +193,12 @@ impl Replica {
 /// # Errors
 /// Returns [`ReplicationError::Damaged`] if they do not match.
 pub(in crate::replication) fn check_inline(
-    facts: Option<InlineInfo>,
+    info: Option<InlineInfo>,
     inline: &Bytes,
 ) -> Result<(), ReplicationError> {
-    let is_valid = match facts {
+    let is_valid = match info {
         None => inline.is_empty(),
-        Some(facts) => u32::try_from(inline.len()) == Ok(facts.length) && facts.crc.matches(inline),
+        Some(info) => u32::try_from(inline.len()) == Ok(info.length) && info.crc.matches(inline),
     };
     if is_valid {
         return Ok(());

@@ -44,10 +44,13 @@ impl ReplicaSet {
     /// replicas.
     #[must_use]
     pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
-        let before = layout.shift(partition).map(|shift| &shift.before[..]).unwrap_or_default();
+        let before = layout
+            .shift(partition)
+            .map(|reassignment| &reassignment.before[..])
+            .unwrap_or_default();
         let target = layout.course().goal.as_ref().map(|target| target.preference_list(partition));
         let incoming = target.iter().flat_map(PreferenceList::all).copied().enumerate();
-        let outgoing = before.iter().map(|tenure| tenure.node).enumerate();
+        let outgoing = before.iter().map(|assignment| assignment.node).enumerate();
         let transitional =
             incoming.chain(outgoing).map(|(position, node)| (node, position)).collect();
         Self { transitional, ..Self::of(layout, partition) }

@@ -56,8 +56,8 @@ pub(in crate::replication) fn scan_slice(
     let prefix_key = stored_key(partition, &slice.routing, &scan.prefix);
     let range = KeyRange { start: from.to_vec(), end: KeyRange::prefix(prefix_key.to_vec()).end };
     let bytes_max = SCAN_BYTES_MAX / scan.slices.len().max(1);
-    let notes = rows.notes_for(scan.table.family(), &range);
-    let mut scanner = SliceScanner::new(scan, schema, slice, bytes_max, &notes);
+    let cache = rows.notes_for(scan.table.family(), &range);
+    let mut scanner = SliceScanner::new(scan, schema, slice, bytes_max, &cache);
     rows.meta().scan(scan.table.family(), &range, &mut |key, value| {
         scanner.visit(&base, key.get(base.len()..).unwrap_or_default(), value)
     })?;
@@ -143,7 +143,7 @@ impl<'a> SliceScanner<'a> {
         schema: &'a dyn Schema,
         slice: &SliceRequest,
         bytes_max: usize,
-        notes: &'a dyn ScanCache,
+        cache: &'a dyn ScanCache,
     ) -> Self {
         let (limit, accepts_runs) = (slice.limit as usize, slice.accepts_runs);
         let (items, buffer, run, next) = <_>::default();
@@ -159,7 +159,7 @@ impl<'a> SliceScanner<'a> {
             buffer,
             counted: 0,
             run,
-            span_cache: SpanCache::of(scan, notes),
+            span_cache: SpanCache::of(scan, cache),
             span: None,
             next,
         }
@@ -274,15 +274,15 @@ impl<'a> SliceScanner<'a> {
         let includes_record = self.scan.want != ReadDetail::Digest && !deleted;
         // If a live row comes without its record, the coordinator reads the row separately and gets
         // it from another replica.
-        let shown = if includes_record { self.schema.listed(record) } else { None };
-        let shown = shown.map(|shown| self.copy(&shown));
-        self.bytes += sort.len() + ITEM_BYTES + shown.as_ref().map_or(0, Bytes::len);
+        let listed = if includes_record { self.schema.listed(record) } else { None };
+        let listed = listed.map(|listed| self.copy(&listed));
+        self.bytes += sort.len() + ITEM_BYTES + listed.as_ref().map_or(0, Bytes::len);
         let sort = self.copy(sort);
         self.items.push(ScanItem::Row {
             sort,
             digest: digest_of(record),
             tombstone: if deleted { Tombstone::Deleted } else { Tombstone::Live },
-            record: shown,
+            record: listed,
         });
         Visit::Next
     }
@@ -331,9 +331,9 @@ mod tests {
 
     /// A span cache for rows that never change.
     #[derive(Default)]
-    struct MemoryNotes(RefCell<BTreeMap<Bytes, ScanSummary>>);
+    struct MemoryScanCache(RefCell<BTreeMap<Bytes, ScanSummary>>);
 
-    impl ScanCache for MemoryNotes {
+    impl ScanCache for MemoryScanCache {
         fn find(&self, first: &[u8]) -> Option<ScanSummary> {
             self.0.borrow().get(first).cloned()
         }
@@ -396,8 +396,8 @@ mod tests {
         let (row, schema) = (stored_value(flags, &record), SchemaOf::<TombstoneRecord>::new());
 
         let [with_records, with_digests] = [ReadDetail::Record, ReadDetail::Digest].map(|want| {
-            let (scan, notes) = (ScanRequest { want, ..digests() }, MemoryNotes::default());
-            let mut scanner = SliceScanner::new(&scan, &schema, &entries(100), 1_000, &notes);
+            let (scan, cache) = (ScanRequest { want, ..digests() }, MemoryScanCache::default());
+            let mut scanner = SliceScanner::new(&scan, &schema, &entries(100), 1_000, &cache);
             let is_complete = (0..100).all(|key| scanner.visit(b"", &[key], &row) == Visit::Next);
             assert!(!is_complete, "the size limit must end the scan");
             (scanner.items, scanner.next)
@@ -408,9 +408,9 @@ mod tests {
 
     /// Returns a replica's scan result for `rows`, in which `-` and `=` denote tombstones.
     fn scan_pattern(rows: &str, slice: &SliceRequest) -> SliceRows {
-        let (scan, schema, notes) =
-            (digests(), SchemaOf::<TombstoneRecord>::new(), MemoryNotes::default());
-        let mut scanner = SliceScanner::new(&scan, &schema, slice, 1 << 20, &notes);
+        let (scan, schema, cache) =
+            (digests(), SchemaOf::<TombstoneRecord>::new(), MemoryScanCache::default());
+        let mut scanner = SliceScanner::new(&scan, &schema, slice, 1 << 20, &cache);
         let visit = |(key, letter): (u16, u8)| {
             let presence = if b"-=".contains(&letter) { Presence::Deleted } else { Presence::Live };
             let row = stored_value(RowFlags { presence, missing: false, n: 3 }, &[letter]);
@@ -441,11 +441,11 @@ mod tests {
     /// Builds rows from groups. Each group has a row count, a kind (deleted, hidden or live) and a
     /// flag that puts it under its own common prefix.
     fn rows_of(groups: &[(usize, usize, bool)]) -> BTreeMap<Vec<u8>, Bytes> {
-        let group = |(number, &(count, kind, is_folder)): (u8, &(usize, usize, bool))| {
+        let group = |(number, &(count, kind, has_own_prefix)): (u8, &(usize, usize, bool))| {
             let presence =
                 [Presence::Deleted, Presence::Deleted, Presence::Hidden, Presence::Live][kind];
             let flags = RowFlags { presence, missing: false, n: 3 };
-            let between = if is_folder { '/' } else { '-' };
+            let between = if has_own_prefix { '/' } else { '-' };
             let key = move |row| format!("k/{number:02}{between}{row:05}").into_bytes();
             (0..count).map(move |row| (key(row), stored_value(flags, &row.to_le_bytes())))
         };
@@ -457,10 +457,10 @@ mod tests {
         rows: &BTreeMap<Vec<u8>, Bytes>,
         scan: &ScanRequest,
         slice: &SliceRequest,
-        notes: &MemoryNotes,
+        cache: &MemoryScanCache,
     ) -> (SliceRows, usize) {
         let schema = SchemaOf::<TombstoneRecord>::new();
-        let mut scanner = SliceScanner::new(scan, &schema, slice, 1 << 20, notes);
+        let mut scanner = SliceScanner::new(scan, &schema, slice, 1 << 20, cache);
         let (mut rest, mut visited_rows) = (rows.range(slice.from.to_vec()..), 0);
         while let Some((key, value)) = rest.next().filter(|row| row.0.starts_with(&scan.prefix)) {
             visited_rows += 1;
@@ -478,9 +478,9 @@ mod tests {
         let rows = rows_of(&[(10 + 20 * 256, 0, true), (1, 3, false)]);
         for delimiter in [None, Some("/".into())] {
             let scan = ScanRequest { prefix: "k/".into(), delimiter, ..digests() };
-            let notes = MemoryNotes::default();
+            let cache = MemoryScanCache::default();
 
-            let [first, second] = [(); 2].map(|()| scan_rows(&rows, &scan, &entries(10), &notes));
+            let [first, second] = [(); 2].map(|()| scan_rows(&rows, &scan, &entries(10), &cache));
 
             assert_eq!((first.1, second.1), (rows.len(), 10 + 20 + 1));
             assert_eq!(first.0, second.0);
@@ -489,14 +489,18 @@ mod tests {
 
     #[test]
     fn cached_span_does_not_extend_a_scan_beyond_its_prefix() {
-        let (rows, notes) = (rows_of(&[(100, 0, false), (400, 0, false)]), MemoryNotes::default());
+        let (rows, cache) =
+            (rows_of(&[(100, 0, false), (400, 0, false)]), MemoryScanCache::default());
         let [wide, narrow] =
             ["k/", "k/00"].map(|prefix| ScanRequest { prefix: prefix.into(), ..digests() });
-        scan_rows(&rows, &wide, &entries(10), &notes);
+        scan_rows(&rows, &wide, &entries(10), &cache);
 
-        let with_notes = scan_rows(&rows, &narrow, &entries(10), &notes);
+        let with_cache = scan_rows(&rows, &narrow, &entries(10), &cache);
 
-        assert_eq!(with_notes, scan_rows(&rows, &narrow, &entries(10), &MemoryNotes::default()));
+        assert_eq!(
+            with_cache,
+            scan_rows(&rows, &narrow, &entries(10), &MemoryScanCache::default())
+        );
     }
 
     proptest! {
@@ -507,7 +511,7 @@ mod tests {
             groups in prop::collection::vec((1..4_000_usize, 0..4_usize, any::<bool>()), 1..9),
             requests in prop::collection::vec((0..3_usize, any::<[bool; 2]>(), 0..3_usize, 0..3_u8), 12),
         ) {
-            let (rows, notes) = (rows_of(&groups), MemoryNotes::default());
+            let (rows, cache) = (rows_of(&groups), MemoryScanCache::default());
             for (view, [is_ordinary, accepts_runs], limit, from) in requests {
                 let (prefix, delimiter) = [("k/", None), ("k/", Some("/")), ("", Some("/"))][view];
                 let shown = if is_ordinary { ScanVisibility::Ordinary } else { ScanVisibility::All };
@@ -516,9 +520,9 @@ mod tests {
                 let from = format!("k/{from:02}").into();
                 let slice = SliceRequest { from, accepts_runs, ..entries([1, 257, 5_000][limit]) };
 
-                let with_notes = scan_rows(&rows, &scan, &slice, &notes).0;
+                let with_cache = scan_rows(&rows, &scan, &slice, &cache).0;
 
-                prop_assert_eq!(with_notes, scan_rows(&rows, &scan, &slice, &MemoryNotes::default()).0);
+                prop_assert_eq!(with_cache, scan_rows(&rows, &scan, &slice, &MemoryScanCache::default()).0);
             }
         }
     }

@@ -90,23 +90,25 @@ impl LocalStatus {
         let (electorate, memory) = self.electorates.vote();
         let memory = if is_joining { VoteMemory::Lost } else { memory };
         let watermark = self.floors.of(partition);
-        let ground = PartitionVoteState {
+        let vote_state = PartitionVoteState {
             electorate,
             memory,
             fence: watermark.fence,
             purged: watermark.purged,
         };
-        PartitionStatus { counts, ground }
+        PartitionStatus { counts, ground: vote_state }
     }
 
     /// Returns the context for Paxos votes on rows of `table` in a partition.
-    pub(super) fn ground(&self, table: TableId, partition: Partition) -> PartitionVoteState {
+    pub(super) fn vote_state(&self, table: TableId, partition: Partition) -> PartitionVoteState {
         let scope = if table.is_full_copy() { METADATA_PARTITION } else { partition };
-        let ground = self.of(scope).ground;
+        let vote_state = self.of(scope).ground;
         match table.is_full_copy() {
             // Fully replicated tables are never purged, so no fence or watermark applies.
-            true => PartitionVoteState { fence: HybridTime(0), purged: HybridTime(0), ..ground },
-            false => ground,
+            true => {
+                PartitionVoteState { fence: HybridTime(0), purged: HybridTime(0), ..vote_state }
+            }
+            false => vote_state,
         }
     }
 }
@@ -172,8 +174,8 @@ mod tests {
 
         status.floors.raise_purged(Partition(0), watermark).await.unwrap();
 
-        assert_eq!(status.ground(TableId::Objects, Partition(0)).purged, watermark);
-        assert_eq!(status.ground(TableId::Buckets, Partition(0)).purged, HybridTime(0));
+        assert_eq!(status.vote_state(TableId::Objects, Partition(0)).purged, watermark);
+        assert_eq!(status.vote_state(TableId::Buckets, Partition(0)).purged, HybridTime(0));
     }
 
     #[tokio::test]
@@ -224,9 +226,9 @@ mod tests {
 
         let (fence, purged) = (HybridTime::from_millis(9), HybridTime::from_millis(5));
         let (electorate, memory) = (VoterConfigNumber(7), VoteMemory::Lost);
-        let ground = PartitionVoteState { electorate, memory, fence, purged };
+        let vote_state = PartitionVoteState { electorate, memory, fence, purged };
         let counts = QuorumStatus::Counted;
-        assert_eq!(status.of(Partition(3)), PartitionStatus { counts, ground });
+        assert_eq!(status.of(Partition(3)), PartitionStatus { counts, ground: vote_state });
         assert_eq!(status.electorates.known(), VoterConfigNumber(8));
     }
 }

@@ -332,7 +332,7 @@ pub(crate) trait Schema: Send + Sync {
     fn upgraded(&self, record: &[u8]) -> Result<Bytes, FormatError>;
 
     /// Decodes the properties of `record` that the engine needs.
-    fn facts(&self, record: &[u8]) -> Result<RecordInfo, FormatError>;
+    fn record_info(&self, record: &[u8]) -> Result<RecordInfo, FormatError>;
 }
 
 /// The outcome of a merge.
@@ -501,7 +501,7 @@ impl<R: Record> Schema for SchemaOf<R> {
         encode_record(&decode_format::<R>(record)?)
     }
 
-    fn facts(&self, record: &[u8]) -> Result<RecordInfo, FormatError> {
+    fn record_info(&self, record: &[u8]) -> Result<RecordInfo, FormatError> {
         let record = decode_format::<R>(record)?;
         if !record.is_intact() {
             return Err(FormatError::Rotten { name: R::NAME });

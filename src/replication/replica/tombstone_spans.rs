@@ -22,26 +22,26 @@ pub(super) struct TombstoneSpan {
 
 /// The cached spans for one set of scan parameters.
 pub(super) struct SpanCache<'a> {
-    notes: &'a dyn ScanCache,
+    cache: &'a dyn ScanCache,
     /// The encoded scan parameters that determine which rows count as deleted, how rows are
     /// grouped, and where the scan ends. Each cache entry starts with these bytes.
     parameters: Vec<u8>,
 }
 
 impl<'a> SpanCache<'a> {
-    pub(super) fn of(scan: &ScanRequest, notes: &'a dyn ScanCache) -> Self {
+    pub(super) fn of(scan: &ScanRequest, cache: &'a dyn ScanCache) -> Self {
         let delimiter = scan.delimiter.as_deref().unwrap_or_default();
         let mut parameters = vec![u8::from(scan.visibility == ScanVisibility::Ordinary)];
         // The length is enough, because the keys contain the prefix itself.
         parameters.put_u64(scan.prefix.len() as u64);
         parameters.put_u64(delimiter.len() as u64);
         parameters.put_slice(delimiter);
-        Self { notes, parameters }
+        Self { cache, parameters }
     }
 
     /// Returns the cached span that starts at the stored key `first`.
     pub(super) fn get(&self, first: &[u8]) -> Option<TombstoneSpan> {
-        let ScanSummary { last, text } = self.notes.find(first)?;
+        let ScanSummary { last, text } = self.cache.find(first)?;
         let mut rest = text.strip_prefix(&self.parameters[..])?;
         let rows = usize::try_from(rest.try_get_u64().ok()?).ok()?;
         let run = rest.split_first_chunk().map(|(digest, sort)| (*digest, text.slice_ref(sort)));
@@ -56,6 +56,6 @@ impl<'a> SpanCache<'a> {
             text.put_slice(&digest);
             text.put_slice(&sort);
         }
-        self.notes.leave(first, ScanSummary { last, text: text.into_boxed_slice().into() });
+        self.cache.leave(first, ScanSummary { last, text: text.into_boxed_slice().into() });
     }
 }

@@ -281,8 +281,8 @@ mod tests {
             a in (0_u32..2, 0u8..3, 0u64..4), b in (0_u32..2, 0u8..3, 0u64..4),
             c in (0_u32..3, 0_u64..4, 0_u8..3, 0_u64..4),
         ) {
-            let minted = |(era, node, time)| Version { era, ..version(node, time) };
-            let (a, b) = (minted(a), minted(b));
+            let versioned = |(era, node, time)| Version { era, ..version(node, time) };
+            let (a, b) = (versioned(a), versioned(b));
             // Paxos and last-write-wins never share a bucket epoch.
             let c = Version::decided(ballot(c.0 + 2, c.1, c.2, c.3), Lineage::EMPTY, None);
 

@@ -70,7 +70,7 @@ pub(super) enum ObjectView<'a> {
 }
 
 /// The source of the condition key values for one policy evaluation.
-pub(super) struct KnownConditionKeys<'a> {
+pub(super) struct ConditionKeyValues<'a> {
     pub(super) attributes: &'a RequestAttributes,
     pub(super) caller: &'a Caller,
     /// The owner ID of the bucket.
@@ -85,7 +85,7 @@ pub(super) struct KnownConditionKeys<'a> {
     pub(super) upload: Option<&'a UploadState>,
 }
 
-impl KnownConditionKeys<'_> {
+impl ConditionKeyValues<'_> {
     /// Returns the tags of the new object, or `None` if they are not known yet.
     fn new_tags(&self) -> Option<&Tags> {
         match self.upload {
@@ -96,7 +96,7 @@ impl KnownConditionKeys<'_> {
     }
 
     /// Returns the values of an Object Lock condition key, or `None` if the lock is not known yet.
-    fn lock_values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
+    fn lock_values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
         let (ObjectLock { retention, hold }, now) = match self.upload {
             None => (self.attributes.lock?, self.attributes.now),
             Some(UploadState::Unread) => return None,
@@ -105,7 +105,7 @@ impl KnownConditionKeys<'_> {
         let days_until = |until: UnixMillis| {
             u128::from(until.0.saturating_sub(now.0)).div_ceil(DAY.as_millis()).to_string()
         };
-        let value = match fact {
+        let value = match condition_key {
             ConditionKey::LockMode => {
                 retention.map(|it| lock_headers::mode_name(it.mode).to_owned())
             }
@@ -156,12 +156,12 @@ fn client_values(text: Option<&str>) -> Option<Vec<String>> {
     }
 }
 
-impl ConditionContext for KnownConditionKeys<'_> {
-    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
+impl ConditionContext for ConditionKeyValues<'_> {
+    fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
         let RequestAttributes { request, peer, now, copy_source, .. } = self.attributes;
         let one = |text: String| Some(vec![text]);
         let principal = self.caller.principal();
-        match fact {
+        match condition_key {
             ConditionKey::CurrentTime => one(dates::iso(*now)),
             ConditionKey::EpochTime => one(dates::seconds(*now).to_string()),
             ConditionKey::SourceIp => {
@@ -225,7 +225,7 @@ impl ConditionContext for KnownConditionKeys<'_> {
             ConditionKey::LockMode
             | ConditionKey::LockRetainUntil
             | ConditionKey::LockRemainingDays
-            | ConditionKey::LockLegalHold => self.lock_values(fact),
+            | ConditionKey::LockLegalHold => self.lock_values(condition_key),
         }
     }
 }

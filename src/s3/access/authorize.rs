@@ -36,7 +36,7 @@ use crate::s3::ops::lock_headers::{self, HOLD_HEADER, RETENTION_HEADERS};
 use crate::s3::ops::version;
 use crate::s3::request::headers::LEVEL_HEADER;
 
-use super::attributes::{KnownConditionKeys, ObjectView, RequestAttributes, UploadState};
+use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes, UploadState};
 use super::caller::Caller;
 use super::permission::{Action, ActionTarget, GrantingAcl, Requirement, requirement};
 use super::upload_creation::UploadCreation;
@@ -146,7 +146,7 @@ impl AccessContext {
                 key.map(|key| format!("{name}/{key}"))
             }
         };
-        let facts = KnownConditionKeys {
+        let key_values = ConditionKeyValues {
             attributes: &self.attributes,
             caller: &self.caller,
             bucket_owner: &self.bucket.owner.0,
@@ -159,7 +159,7 @@ impl AccessContext {
             who: self.caller.principal(),
             action: action.name(),
             resource: resource.as_deref(),
-            facts: &facts,
+            facts: &key_values,
             stage,
         })
     }
@@ -467,7 +467,7 @@ impl Access {
 /// Returns `NoSuchBucket` or `AccessDenied`, or a validation error for the ACL or tags of a new
 /// object.
 pub(crate) fn authorize(
-    directory: &Registry,
+    registry: &Registry,
     caller: &Caller,
     operation: &Operation,
     mut attributes: RequestAttributes,
@@ -507,7 +507,7 @@ pub(crate) fn authorize(
     let action = if version.is_some() { action.for_version() } else { action };
     let requested = operation.requested_level(&request)?;
     let find = |name: &str, expected: &str| {
-        let bucket = expected_bucket(directory, name, request.header(expected))?;
+        let bucket = expected_bucket(registry, name, request.header(expected))?;
         at_level(bucket, requested)
     };
     let mut access = Access::default();
@@ -517,7 +517,7 @@ pub(crate) fn authorize(
         AccessContext { bucket, caller: caller.clone(), key, version, etag: None, attributes };
     context.check_early(action, pending)?;
     if operation.writes_object() {
-        access.new_object = new_object(directory, &context)?;
+        access.new_object = new_object(registry, &context)?;
     }
     if let Some(source) = operation.copy_source() {
         let bucket = find(&source.bucket, "x-amz-source-expected-bucket-owner")?;
@@ -534,7 +534,7 @@ pub(crate) fn authorize(
 }
 
 /// Authorizes and returns the owner, ACL and tags of the object that the request writes.
-fn new_object(directory: &Registry, context: &AccessContext) -> Result<ObjectSettings, S3Error> {
+fn new_object(registry: &Registry, context: &AccessContext) -> Result<ObjectSettings, S3Error> {
     let headers = &context.attributes.request.headers;
     let tags = context.attributes.tags.clone().unwrap_or_default();
     if !tags.is_empty() {
@@ -558,7 +558,7 @@ fn new_object(directory: &Registry, context: &AccessContext) -> Result<ObjectSet
         &acl::RequestedAcl::from_headers(headers)?,
         bucket,
         writer,
-        directory,
+        registry,
     )?;
     Ok(ObjectSettings { owner, acl, tags, written: None })
 }
@@ -576,11 +576,11 @@ fn at_level(
 }
 
 fn expected_bucket(
-    directory: &Registry,
+    registry: &Registry,
     name: &str,
     expected: Option<&str>,
 ) -> Result<Arc<BucketRecord>, S3Error> {
-    let bucket = directory
+    let bucket = registry
         .bucket(name)
         .ok_or_else(|| S3Error::new(Code::NoSuchBucket).detail("BucketName", name))?;
     match expected.is_none_or(|owner| owner == bucket.owner.0) {

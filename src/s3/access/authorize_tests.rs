@@ -47,7 +47,7 @@ fn request(method: &str, uri: &str) -> Request {
 fn case(caller: Caller, settings: BucketSettings) -> AccessContext {
     let bucket =
         BucketRecord { settings: Arc::new(settings), ..BucketRecord::example(Level::Strict) };
-    let circumstances = RequestAttributes {
+    let attributes = RequestAttributes {
         request: Arc::new(request("GET", "/bucket/dir/key")),
         peer: None,
         now: UnixMillis(0),
@@ -57,14 +57,7 @@ fn case(caller: Caller, settings: BucketSettings) -> AccessContext {
         upload: None,
     };
     let key = Some("dir/key".into());
-    AccessContext {
-        bucket: Arc::new(bucket),
-        caller,
-        key,
-        version: None,
-        etag: None,
-        attributes: circumstances,
-    }
+    AccessContext { bucket: Arc::new(bucket), caller, key, version: None, etag: None, attributes }
 }
 
 fn with_policy(statements: &str) -> BucketSettings {
@@ -216,11 +209,12 @@ fn a_deny_applies_to_the_owner_except_for_policy_management() {
 fn a_policy_cannot_delegate_policy_management() {
     let allow = r#"{"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "*"}"#;
 
-    let given = evaluate(&signed("a"), &with_policy(allow));
+    let allowed = evaluate(&signed("a"), &with_policy(allow));
 
     let owner_only = [Action::DeleteBucketPolicy, Action::GetBucketPolicy, Action::PutBucketPolicy];
     assert!(
-        given.contains(&Action::DeleteBucket) && !owner_only.iter().any(|own| given.contains(own))
+        allowed.contains(&Action::DeleteBucket)
+            && !owner_only.iter().any(|own| allowed.contains(own))
     );
     assert_eq!(evaluate(&signed(OWNER), &with_policy(allow)), Action::ALL);
 }
@@ -231,9 +225,9 @@ fn a_policy_can_allow_creation_but_deny_overwrites() {
     let deny = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*",
         "Condition": {"Null": {"s3:if-none-match": "true"},
         "Bool": {"s3:ObjectCreationOperation": "true"}}}"#;
-    let evaluate = |method: &str, uri: &str, unless: Option<&'static str>| {
+    let evaluate = |method: &str, uri: &str, if_none_match: Option<&'static str>| {
         let mut write = request(method, uri);
-        if let Some(tags) = unless {
+        if let Some(tags) = if_none_match {
             let tags = http::HeaderValue::from_static(tags);
             write.base.headers.insert("if-none-match", tags);
         }
@@ -295,7 +289,7 @@ fn a_bucket_acl_does_not_grant_access_to_objects() {
         !allowed.contains(&Action::PutObjectTagging) && !allowed.contains(&Action::DeleteBucket)
     );
     assert!(!allowed.contains(&Action::RetainNewObject));
-    for closed in [
+    for restricted in [
         BucketSettings { ownership: Some(Ownership::BucketOwnerEnforced), ..settings.clone() },
         BucketSettings {
             public_access: Some(PublicAccessBlock {
@@ -305,20 +299,20 @@ fn a_bucket_acl_does_not_grant_access_to_objects() {
             ..settings
         },
     ] {
-        assert_eq!(evaluate(&Caller::Anonymous, &closed), []);
+        assert_eq!(evaluate(&Caller::Anonymous, &restricted), []);
     }
 }
 
 #[test]
 fn the_writer_owns_an_object_unless_ownership_is_enforced() {
-    let theirs = ObjectSettings {
+    let foreign_object = ObjectSettings {
         owner: Some(OwnerId("writer".into())),
         acl: Some(Acl(vec![(Grantee::User(OwnerId("friend".into())), Permission::Read)])),
         ..ObjectSettings::default()
     };
-    let evaluate = |who: &str, action, ownership| {
+    let evaluate = |account: &str, action, ownership| {
         let settings = BucketSettings { ownership, ..BucketSettings::default() };
-        case(signed(who), settings).allows(action, ObjectState::Found(&theirs))
+        case(signed(account), settings).allows(action, ObjectState::Found(&foreign_object))
     };
 
     assert!(evaluate("writer", Action::GetObject, None));
@@ -335,20 +329,25 @@ fn the_writer_owns_an_object_unless_ownership_is_enforced() {
 
 #[test]
 fn a_policy_can_deny_but_not_allow_access_to_objects_of_other_owners() {
-    let theirs =
+    let foreign_object =
         ObjectSettings { owner: Some(OwnerId("writer".into())), ..ObjectSettings::default() };
-    let evaluate = |who: &str, effect: &str, ownership| {
+    let evaluate = |account: &str, effect: &str, ownership| {
         let statement = format!(
             r#"{{"Effect": "{effect}", "Principal": "*", "Action": "s3:GetObject",
             "Resource": "*"}}"#
         );
         let settings = BucketSettings { ownership, ..with_policy(&statement) };
-        case(signed(who), settings).allows(Action::GetObject, ObjectState::Found(&theirs))
+        case(signed(account), settings)
+            .allows(Action::GetObject, ObjectState::Found(&foreign_object))
     };
 
-    let writers_own = Some(Ownership::ObjectWriter);
-    assert!(!evaluate("reader", "Allow", writers_own) && !evaluate(OWNER, "Allow", writers_own));
-    assert!(evaluate("writer", "Allow", writers_own) && !evaluate("writer", "Deny", writers_own));
+    let object_writer = Some(Ownership::ObjectWriter);
+    assert!(
+        !evaluate("reader", "Allow", object_writer) && !evaluate(OWNER, "Allow", object_writer)
+    );
+    assert!(
+        evaluate("writer", "Allow", object_writer) && !evaluate("writer", "Deny", object_writer)
+    );
     // Object ownership is not configured, so a public bucket exposes the objects of every writer.
     assert!(evaluate("reader", "Allow", None));
     assert!(evaluate("reader", "Allow", Some(Ownership::BucketOwnerEnforced)));
@@ -451,8 +450,8 @@ fn etag_conditions_are_evaluated_for_each_key() {
     case.attributes.request = Arc::new(request("POST", "/bucket?delete"));
     let case = AccessContext { key: None, ..case };
     let early_check = case.check_early(Action::DeleteObject, super::PendingCheck::ByKey);
-    let (case, extent) = (Arc::new(case), super::PendingCheck::ByKey);
-    let permit = super::Permit { context: case, action: Action::DeleteObject, pending: extent };
+    let (case, pending) = (Arc::new(case), super::PendingCheck::ByKey);
+    let permit = super::Permit { context: case, action: Action::DeleteObject, pending };
     let access = super::Access { target: Some(permit), ..super::Access::default() };
 
     assert!(early_check.is_ok());
@@ -478,18 +477,18 @@ fn write_permission_does_not_allow_reading_a_deleted_key() {
 
 #[test]
 fn no_lookup_is_needed_if_no_object_could_deny_access() {
-    let any = |who: &str, settings: &BucketSettings| {
-        case(signed(who), settings.clone()).allows(Action::GetObject, ObjectState::Any)
+    let any = |account: &str, settings: &BucketSettings| {
+        case(signed(account), settings.clone()).allows(Action::GetObject, ObjectState::Any)
     };
     let read_all =
         r#"{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "*"}"#;
     let deny_some = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject",
         "Resource": "*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "closed"}}}"#;
-    let writers_own =
+    let object_writer =
         BucketSettings { ownership: Some(Ownership::ObjectWriter), ..with_policy(read_all) };
 
     assert!(any(OWNER, &BucketSettings::default()) && !any("a", &BucketSettings::default()));
-    assert!(any("a", &with_policy(read_all)) && !any("a", &writers_own));
+    assert!(any("a", &with_policy(read_all)) && !any("a", &object_writer));
     assert!(!any(OWNER, &with_policy(deny_some)));
 }
 
@@ -558,8 +557,8 @@ fn a_deny_on_a_version_action_applies_when_a_version_is_specified() {
         "Resource": "*"}"#;
     let evaluate = |version| {
         let case = Arc::new(case(signed(OWNER), with_policy(deny)).for_key("dir/key", version));
-        let (action, extent) = (Action::GetObject, super::PendingCheck::ByObject);
-        let permit = super::Permit { context: case, action, pending: extent };
+        let (action, pending) = (Action::GetObject, super::PendingCheck::ByObject);
+        let permit = super::Permit { context: case, action, pending };
         permit.check_action(Action::GetObjectTagging, &ObjectSettings::default()).is_ok()
     };
 

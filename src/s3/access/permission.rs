@@ -148,7 +148,7 @@ impl Action {
     }
 
     /// Returns whether the action concerns bucket settings, of which every node has a local copy.
-    pub(crate) fn is_about_settings(self) -> bool {
+    pub(crate) fn is_settings_action(self) -> bool {
         let lists = matches!(
             self,
             Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads

@@ -11,7 +11,7 @@ use crate::codec::SharedMd5;
 use crate::env::is_bulk;
 
 /// The names of an algorithm in the API.
-struct Spelling {
+struct AlgorithmNames {
     name: &'static str,
     header: &'static str,
     element: &'static str,
@@ -19,7 +19,7 @@ struct Spelling {
 
 macro_rules! spelled {
     ($upper:literal, $lower:literal) => {
-        Spelling {
+        AlgorithmNames {
             name: $upper,
             header: concat!("x-amz-checksum-", $lower),
             element: concat!("Checksum", $upper),
@@ -27,7 +27,7 @@ macro_rules! spelled {
     };
 }
 
-const fn spelling(algorithm: ChecksumAlgorithm) -> Spelling {
+const fn api_names(algorithm: ChecksumAlgorithm) -> AlgorithmNames {
     match algorithm {
         ChecksumAlgorithm::Crc32 => spelled!("CRC32", "crc32"),
         ChecksumAlgorithm::Crc32c => spelled!("CRC32C", "crc32c"),
@@ -44,17 +44,17 @@ const fn spelling(algorithm: ChecksumAlgorithm) -> Spelling {
 
 /// Returns the name of the algorithm in documents and header values, such as `CRC32`.
 pub(crate) const fn name(algorithm: ChecksumAlgorithm) -> &'static str {
-    spelling(algorithm).name
+    api_names(algorithm).name
 }
 
 /// Returns the name of the header or trailer that carries the checksum.
 pub(crate) const fn header_name(algorithm: ChecksumAlgorithm) -> &'static str {
-    spelling(algorithm).header
+    api_names(algorithm).header
 }
 
 /// Returns the name of the XML element that carries the checksum.
 pub(crate) const fn element_name(algorithm: ChecksumAlgorithm) -> &'static str {
-    spelling(algorithm).element
+    api_names(algorithm).element
 }
 
 /// Parses an algorithm name, ignoring case.

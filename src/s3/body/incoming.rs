@@ -164,7 +164,7 @@ impl IncomingBody {
         }
     }
 
-    fn account(&mut self, data: &Bytes) -> Result<(), BodyError> {
+    fn record_data(&mut self, data: &Bytes) -> Result<(), BodyError> {
         self.decoded_bytes += data.len() as u64;
         let length_max = self.declared.sizes.as_ref().map_or(BODY_BYTES_MAX, |sizes| *sizes.end());
         if self.decoded_bytes > BODY_BYTES_MAX.min(length_max) {
@@ -248,7 +248,7 @@ impl BodySource for IncomingBody {
         }
         let data = self.next_decoded().await?;
         match &data {
-            Some(data) => self.account(data)?,
+            Some(data) => self.record_data(data)?,
             None => self.ended = true,
         }
         Ok(data)
@@ -421,8 +421,8 @@ mod tests {
                 "BadDigest",
             ),
         ];
-        for (payload, promise, code) in invalid {
-            let error = read(incoming(payload, promise, b"abc")).await.unwrap_err();
+        for (payload, expectations, code) in invalid {
+            let error = read(incoming(payload, expectations, b"abc")).await.unwrap_err();
             assert_eq!(error.code.text(), code);
         }
         let (_, verified) = read(incoming(Payload::Unsigned, declared(3), b"abc")).await.unwrap();
@@ -433,7 +433,7 @@ mod tests {
     async fn a_trailer_must_be_declared_and_correct() {
         use crate::catalog::ChecksumAlgorithm::Crc32;
 
-        for (trailer, announced, code) in [
+        for (trailer, declared_trailer, code) in [
             ("x-amz-checksum-crc32:NSRBwg==\r\n", Some(Crc32), None),
             // The ending that minio-go sends, and then the same with an extra line.
             ("x-amz-checksum-crc32:NSRBwg==\n\r\n", Some(Crc32), None),
@@ -445,8 +445,8 @@ mod tests {
             ("x-amz-checksum-crc32:NSRBwg==\r\n", None, Some("MalformedTrailerError")),
             ("", None, None),
         ] {
-            let compute = announced.into_iter().collect();
-            let declared = BodyExpectations { trailer: announced, compute, ..declared(3) };
+            let compute = declared_trailer.into_iter().collect();
+            let declared = BodyExpectations { trailer: declared_trailer, compute, ..declared(3) };
             let wire = format!("3\r\nabc\r\n0\r\n{trailer}\r\n");
             let payload = Payload::Chunked { signer: None, trailers: true };
 

@@ -29,7 +29,7 @@ const GRANTEE: [Schema; 4] = [
     Schema::text("EmailAddress"),
     Schema::text("URI"),
 ];
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "AccessControlPolicy",
     &[
         Schema::of("Owner", &OWNER),
@@ -98,7 +98,7 @@ impl RequestedAcl {
     /// # Errors
     /// Returns `MalformedXML`, or `AccessDenied` if the document names a different owner.
     pub(crate) fn from_document(document: &[u8], owner: &OwnerId) -> Result<Self, S3Error> {
-        let root = xml::parse(document, &SHAPE)?;
+        let root = xml::parse(document, &SCHEMA)?;
         let named = root.all("Owner").next().and_then(|owner| owner.child("ID"));
         if named.is_some_and(|named| named.trim() != owner.0) {
             let message = "The owner cannot be changed by an access control list.";
@@ -119,13 +119,13 @@ impl RequestedAcl {
         &self,
         owner: &OwnerId,
         bucket: &BucketRecord,
-        directory: &Registry,
+        registry: &Registry,
     ) -> Result<Option<Acl>, S3Error> {
         let acl = match self {
             Self::Unspecified => None,
             Self::Canned(canned) => canned.list(owner, &bucket.owner),
             Self::Grants(grants) => {
-                check_grantees(grants, &[owner, &bucket.owner], directory)?;
+                check_grantees(grants, &[owner, &bucket.owner], registry)?;
                 Some(Acl(grants.clone()))
             }
         };
@@ -144,12 +144,12 @@ impl RequestedAcl {
 pub(crate) fn check_grantees(
     grants: &[Grant],
     known: &[&OwnerId],
-    directory: &Registry,
+    registry: &Registry,
 ) -> Result<(), S3Error> {
     for (grantee, _) in grants {
         if let Grantee::User(id) = grantee
             && !known.contains(&id)
-            && directory.credential_of(id).is_none()
+            && registry.credential_of(id).is_none()
         {
             return Err(S3Error::argument("CanonicalUser/ID", &id.0, "Invalid id"));
         }
@@ -166,7 +166,7 @@ pub(crate) fn new_object_owner_and_acl(
     requested: &RequestedAcl,
     bucket: &BucketRecord,
     writer: OwnerId,
-    directory: &Registry,
+    registry: &Registry,
 ) -> Result<(Option<OwnerId>, Option<Acl>), S3Error> {
     let for_bucket_owner = *requested == RequestedAcl::Canned(CannedAcl::BucketOwnerFullControl);
     let owner = match bucket.settings.ownership {
@@ -179,7 +179,7 @@ pub(crate) fn new_object_owner_and_acl(
         Some(Ownership::BucketOwnerPreferred) if for_bucket_owner => bucket.owner.clone(),
         Some(Ownership::BucketOwnerPreferred | Ownership::ObjectWriter) | None => writer,
     };
-    let acl = requested.resolve(&owner, bucket, directory)?;
+    let acl = requested.resolve(&owner, bucket, registry)?;
     Ok((Some(owner).filter(|owner| *owner != bucket.owner), acl))
 }
 
@@ -229,15 +229,15 @@ fn parse_grant(grant: &Element) -> Result<Grant, S3Error> {
 
 /// Renders an `AccessControlPolicy` document. Without an ACL, it shows full control for the owner
 /// only.
-pub(crate) fn document(owner: &OwnerId, acl: Option<&Acl>, directory: &Registry) -> Xml {
+pub(crate) fn document(owner: &OwnerId, acl: Option<&Acl>, registry: &Registry) -> Xml {
     let mut xml = Xml::document("AccessControlPolicy");
-    owner_element(&mut xml, "Owner", owner, directory);
+    owner_element(&mut xml, "Owner", owner, registry);
     xml.open("AccessControlList");
     let private = Acl::of_owner_alone(owner);
     for (grantee, permission) in &acl.unwrap_or(&private).0 {
         xml.open("Grant");
         match grantee {
-            Grantee::User(id) => write_owner(xml.open_grantee("CanonicalUser"), id, directory),
+            Grantee::User(id) => write_owner(xml.open_grantee("CanonicalUser"), id, registry),
             Grantee::Everybody => write_group(&mut xml, ALL_USERS_URI),
             Grantee::AnybodySigned => write_group(&mut xml, AUTHENTICATED_USERS_URI),
         }
@@ -254,10 +254,10 @@ pub(crate) fn owner_element(
     xml: &mut Xml,
     element: &'static str,
     owner: &OwnerId,
-    directory: &Registry,
+    registry: &Registry,
 ) {
     xml.open(element);
-    write_owner(xml, owner, directory);
+    write_owner(xml, owner, registry);
     xml.close();
 }
 
@@ -267,8 +267,8 @@ fn write_group(xml: &mut Xml, uri: &str) {
 
 /// Writes the owner's ID and display name. If the owner no longer has a credential, the ID is also
 /// the display name.
-fn write_owner(xml: &mut Xml, owner: &OwnerId, directory: &Registry) {
-    let credential = directory.credential_of(owner);
+fn write_owner(xml: &mut Xml, owner: &OwnerId, registry: &Registry) {
+    let credential = registry.credential_of(owner);
     let name = credential.as_ref().map_or(&owner.0, |credential| &credential.name);
     xml.text("ID", &owner.0).text("DisplayName", name);
 }

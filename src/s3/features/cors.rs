@@ -46,8 +46,8 @@ impl CrossOriginRequest {
     /// Returns the first rule that allows the request.
     fn rule<'a>(&self, rules: &'a [CorsRule]) -> Option<&'a CorsRule> {
         let headers = self.headers.iter().map(String::as_str).collect();
-        let question = CorsRequest { origin: &self.origin, method: &self.method, headers };
-        rules.iter().find(|rule| rule.allows(&question))
+        let query = CorsRequest { origin: &self.origin, method: &self.method, headers };
+        rules.iter().find(|rule| rule.allows(&query))
     }
 
     fn write_headers(&self, rule: &CorsRule, reply: &mut Reply) {
@@ -104,7 +104,7 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
 /// # Errors
 /// Returns `BadRequest` if the origin or method is missing, `NoSuchBucket`, or `AccessForbidden` if
 /// no rule allows the request.
-pub(crate) fn preflight(directory: &Registry, request: &Request) -> Result<Reply, S3Error> {
+pub(crate) fn preflight(registry: &Registry, request: &Request) -> Result<Reply, S3Error> {
     let insufficient = |message| S3Error::with(Code::BadRequest, message);
     if !request.headers.contains_key("origin") {
         let message = "Insufficient information. Origin request header needed.";
@@ -114,7 +114,7 @@ pub(crate) fn preflight(directory: &Registry, request: &Request) -> Result<Reply
         return Err(insufficient("Invalid Access-Control-Request-Method: null"));
     }
     let cors_request = CrossOriginRequest::from_request(request).ok_or(Code::AccessForbidden)?;
-    let bucket = directory.bucket(&cors_request.bucket).ok_or(Code::NoSuchBucket)?;
+    let bucket = registry.bucket(&cors_request.bucket).ok_or(Code::NoSuchBucket)?;
     match (&bucket.settings.cors[..], cors_request.rule(&bucket.settings.cors)) {
         (_, Some(_)) => Ok(reply::empty(StatusCode::OK)),
         ([], None) => Err(Code::AccessForbidden.into()),

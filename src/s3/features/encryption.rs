@@ -167,7 +167,7 @@ pub(crate) fn bucket_default(call: &Call) -> Result<Option<DefaultEncryption>, S
     let own = call.bucket()?.settings.encryption.clone();
     let cluster_default =
         || DefaultEncryption { under: DefaultKey::Cluster, bucket_key: false, blocked: None };
-    Ok(own.or_else(|| call.directory().encrypts_all().then(cluster_default)))
+    Ok(own.or_else(|| call.registry().encrypts_all().then(cluster_default)))
 }
 
 /// Creates the encryption for a new object, from the request headers or otherwise from the bucket
@@ -235,7 +235,7 @@ fn choose(
                 }
                 NewEncryption::Named(Some(name.clone()))
             }
-            (None, None, None) if source.is_some() || call.directory().encrypts_all() => {
+            (None, None, None) if source.is_some() || call.registry().encrypts_all() => {
                 NewEncryption::Cluster
             }
             (None, None, None) => return Ok(None),
@@ -405,7 +405,7 @@ pub(crate) fn reject_unused_headers(
 
 /// Maps a KMS error to an S3 code. Only an outage of Vault is a 503, because SDKs retry that
 /// status, and a retry cannot fix a token or a policy.
-const fn vault_code(error: &KmsError) -> Code {
+const fn kms_error_code(error: &KmsError) -> Code {
     match error {
         KmsError::NoSuchKey => Code::KmsNotFound,
         KmsError::Unavailable(_) => Code::KmsUnreachable,
@@ -431,7 +431,7 @@ impl From<EncryptionError> for S3Error {
             }
             EncryptionError::NotLoaded(_) => return key_error(Code::ServiceUnavailable, &error),
             EncryptionError::Vault { error: cause, .. } => {
-                return key_error(vault_code(cause), &error);
+                return key_error(kms_error_code(cause), &error);
             }
             EncryptionError::NeedsClientsKey => {
                 "The object was stored using a form of Server Side Encryption. The correct \

@@ -69,7 +69,7 @@ const RULE: Schema = Schema::of(
         .repeated(),
     ],
 );
-const SHAPE: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
+const SCHEMA: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
 
 /// Parses the rules of a `LifecycleConfiguration`. A rule without an ID gets an empty ID.
 ///
@@ -77,7 +77,7 @@ const SHAPE: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
 /// Returns `MalformedXML`, `InvalidArgument` or `InvalidRequest`, matching AWS for each kind of
 /// mistake.
 pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     if !(1..=RULES_MAX).contains(&root.children.len()) {
         return Err(malformed());
     }
@@ -436,14 +436,14 @@ mod tests {
         format!("<Rule><Status>Enabled</Status>{inner}</Rule>")
     }
 
-    const OLD: &str = "<Prefix>a</Prefix>";
+    const LEGACY_PREFIX: &str = "<Prefix>a</Prefix>";
     const DAYS: &str = "<Expiration><Days>1</Days></Expiration>";
 
     #[test]
     fn rules_round_trip() {
         let tag = "<Tag><Key>k</Key><Value>v</Value></Tag>";
         for (inner, expected) in [
-            (OLD.to_owned(), "<Prefix>a</Prefix><Status>"),
+            (LEGACY_PREFIX.to_owned(), "<Prefix>a</Prefix><Status>"),
             ("<Filter/>".to_owned(), "<Filter></Filter>"),
             (
                 "<Filter><Prefix>a</Prefix></Filter>".to_owned(),
@@ -466,7 +466,11 @@ mod tests {
             <AbortIncompleteMultipartUpload><DaysAfterInitiation>4</DaysAfterInitiation>\
             </AbortIncompleteMultipartUpload><Expiration><Date>2017-09-27T00:00:00Z</Date>\
             </Expiration>";
-        assert!(parsed(&rule(&format!("{OLD}{others}"))).unwrap().contains("2017-09-27T00:00:00"));
+        assert!(
+            parsed(&rule(&format!("{LEGACY_PREFIX}{others}")))
+                .unwrap()
+                .contains("2017-09-27T00:00:00")
+        );
     }
 
     /// Terraform reads the configuration back and waits until it is identical to the one that it
@@ -503,24 +507,28 @@ mod tests {
 
     #[test]
     fn each_invalid_rule_returns_the_aws_error_code() {
-        let expires = |inner: &str| rule(&format!("{OLD}<Expiration>{inner}</Expiration>"));
-        let named = |id: &str| rule(&format!("<ID>{id}</ID>{OLD}{DAYS}"));
+        let expires =
+            |inner: &str| rule(&format!("{LEGACY_PREFIX}<Expiration>{inner}</Expiration>"));
+        let named = |id: &str| rule(&format!("<ID>{id}</ID>{LEGACY_PREFIX}{DAYS}"));
         for (text, code) in [
             (String::new(), Code::MalformedXml),
             (rule(DAYS), Code::MalformedXml),
-            (rule(OLD), Code::InvalidRequest),
-            (rule(&format!("{OLD}<Filter/>{DAYS}")), Code::MalformedXml),
+            (rule(LEGACY_PREFIX), Code::InvalidRequest),
+            (rule(&format!("{LEGACY_PREFIX}<Filter/>{DAYS}")), Code::MalformedXml),
             (
                 rule(&format!("<Filter><Prefix>a</Prefix><Prefix>b</Prefix></Filter>{DAYS}")),
                 Code::MalformedXml,
             ),
-            (format!("<Rule><Status>enabled</Status>{OLD}{DAYS}</Rule>"), Code::MalformedXml),
+            (
+                format!("<Rule><Status>enabled</Status>{LEGACY_PREFIX}{DAYS}</Rule>"),
+                Code::MalformedXml,
+            ),
             (expires("<Days>0</Days>"), Code::InvalidArgument),
             (expires("<Date>1970-08-22T19:08:21Z</Date>"), Code::InvalidArgument),
             (expires("<Days>1</Days><Date>2017-09-27T00:00:00Z</Date>"), Code::MalformedXml),
             (named(&"a".repeat(256)), Code::InvalidArgument),
             (format!("{}{}", named("a"), named("a")), Code::InvalidArgument),
-            (rule(&format!("{OLD}<Transition/>")), Code::MalformedXml),
+            (rule(&format!("{LEGACY_PREFIX}<Transition/>")), Code::MalformedXml),
         ] {
             assert_eq!(parsed(&text).err(), Some(code), "{text}");
         }
@@ -532,7 +540,7 @@ mod tests {
         let retained = |name: &str| {
             let inner = format!("{old}<{name}>3</{name}>");
             rule(&format!(
-                "{OLD}<NoncurrentVersionExpiration>{inner}</NoncurrentVersionExpiration>"
+                "{LEGACY_PREFIX}<NoncurrentVersionExpiration>{inner}</NoncurrentVersionExpiration>"
             ))
         };
         let filtered = |inner: &str| rule(&format!("<Filter>{inner}</Filter>{DAYS}"));
@@ -548,9 +556,9 @@ mod tests {
             filtered("<And/>"),
             filtered("<Tag><Key>k</Key><Value>v</Value><Prefix>logs/</Prefix></Tag>"),
             filtered(&format!("{larger}<And>{larger}</And>")),
-            rule(&format!("logs/{OLD}{DAYS}")),
-            rule(&format!("{OLD}{DAYS}{DAYS}")),
-            format!("logs/{}", rule(&format!("{OLD}{DAYS}"))),
+            rule(&format!("logs/{LEGACY_PREFIX}{DAYS}")),
+            rule(&format!("{LEGACY_PREFIX}{DAYS}{DAYS}")),
+            format!("logs/{}", rule(&format!("{LEGACY_PREFIX}{DAYS}"))),
         ] {
             assert_eq!(parsed(&text).err(), Some(Code::MalformedXml), "{text}");
         }
@@ -591,7 +599,7 @@ mod tests {
             to(one, "STANDARD_IA") + &to("<Days>2</Days>", "DEEP_ARCHIVE"),
             old(1, "ONEZONE_IA") + &old(2, "GLACIER_IR"),
         ] {
-            let rendered = parsed(&rule(&format!("{OLD}{inner}"))).unwrap();
+            let rendered = parsed(&rule(&format!("{LEGACY_PREFIX}{inner}"))).unwrap();
             assert!(rendered.contains(&inner), "{inner}\n{rendered}");
         }
         let ends = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
@@ -608,7 +616,11 @@ mod tests {
             (old(-1, "GLACIER"), Code::InvalidArgument),
             (old(1, "GLACIER") + ends, Code::InvalidArgument),
         ] {
-            assert_eq!(parsed(&rule(&format!("{OLD}{inner}"))).err(), Some(code), "{inner}");
+            assert_eq!(
+                parsed(&rule(&format!("{LEGACY_PREFIX}{inner}"))).err(),
+                Some(code),
+                "{inner}"
+            );
         }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// The schema of a `Tag` element.
 pub(crate) const TAG: Schema = Schema::of("Tag", &[Schema::text("Key"), Schema::text("Value")]);
 /// The schema of a `Tagging` document.
-pub(crate) const SHAPE: Schema = Schema::of("Tagging", &[Schema::of("TagSet", &[TAG.repeated()])]);
+pub(crate) const SCHEMA: Schema = Schema::of("Tagging", &[Schema::of("TagSet", &[TAG.repeated()])]);
 /// The header that sets the tags of a new object.
 pub(crate) const HEADER: &str = "x-amz-tagging";
 
@@ -52,7 +52,7 @@ pub(crate) fn from_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
 /// # Errors
 /// Returns `MalformedXML` or `InvalidTag`.
 pub(crate) fn from_document(document: &[u8], count_max: usize) -> Result<Tags, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     from_tag_set(root.all("TagSet").next().ok_or(Code::MalformedXml)?, count_max)
 }
 

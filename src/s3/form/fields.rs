@@ -62,12 +62,12 @@ impl Form {
                         value.extend_from_slice(&data);
                     }
                 }
-                Step::Part(head) => {
+                Step::Part(part_headers) => {
                     insert_field(&mut fields, field.take())?;
-                    if head.name.eq_ignore_ascii_case("file") {
-                        break head.filename.unwrap_or_default();
+                    if part_headers.name.eq_ignore_ascii_case("file") {
+                        break part_headers.filename.unwrap_or_default();
                     }
-                    field = Some((head.name.to_ascii_lowercase(), Vec::new()));
+                    field = Some((part_headers.name.to_ascii_lowercase(), Vec::new()));
                 }
                 Step::NeedInput => {
                     let Some(frame) = body.frame().await else {
@@ -154,7 +154,7 @@ impl Form {
         }
         // The length of the file is not known in advance, as in a chunked transfer.
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        let head = RequestParts {
+        let base = RequestParts {
             method: Method::PUT,
             path: format!("{}/{key}", post.path.trim_end_matches('/')),
             query: Query::default(),
@@ -163,7 +163,7 @@ impl Form {
             host_bucket: post.host_bucket.clone(),
         };
         let (bucket, key) = (post.bucket.clone(), Some(key.to_owned()));
-        Ok(Request { base: head, bucket, key, form: Some(self.signature()) })
+        Ok(Request { base, bucket, key, form: Some(self.signature()) })
     }
 
     fn signature(&self) -> FormSignature {
@@ -220,7 +220,7 @@ fn browser_headers(post: &HeaderMap) -> Result<HeaderMap, S3Error> {
 /// Converts the XML document in the `tagging` field to the query format of the `x-amz-tagging`
 /// header.
 fn tags(document: &str) -> Result<String, S3Error> {
-    let root = xml::parse(document.trim().as_bytes(), &tagging::SHAPE)?;
+    let root = xml::parse(document.trim().as_bytes(), &tagging::SCHEMA)?;
     let sets = root.all("TagSet").flat_map(|set| set.all("Tag"));
     let pairs = sets.map(|tag| {
         let mut pair = String::new();

@@ -26,7 +26,7 @@ impl GetBucketAcl {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let stored_acl = bucket.settings.acl.as_ref().filter(|_| bucket.settings.heeds_acls());
-        Ok(reply::xml(acl::document(&bucket.owner, stored_acl, call.directory())))
+        Ok(reply::xml(acl::document(&bucket.owner, stored_acl, call.registry())))
     }
 }
 
@@ -43,8 +43,8 @@ impl PutBucketAcl {
         let bucket = call.bucket()?;
         check_acls_enabled(bucket)?;
         let requested = read_requested_acl(self.0, body, &bucket.owner).await?;
-        let stored_acl = requested.resolve(&bucket.owner, bucket, call.directory())?;
-        call.directory().change_settings(bucket, SettingsChange::Acl(stored_acl)).await?;
+        let stored_acl = requested.resolve(&bucket.owner, bucket, call.registry())?;
+        call.registry().change_settings(bucket, SettingsChange::Acl(stored_acl)).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }

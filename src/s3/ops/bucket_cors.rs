@@ -16,7 +16,7 @@ const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
 const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "CORSConfiguration",
     &[Schema::of(
         "CORSRule",
@@ -62,7 +62,7 @@ impl PutBucketCors {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let rules = SettingsChange::Cors(parse(&document)?);
-        call.directory().change_settings(call.bucket()?, rules).await?;
+        call.registry().change_settings(call.bucket()?, rules).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -78,14 +78,14 @@ impl DeleteBucketCors {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Cors(Vec::new());
-        call.directory().change_settings(call.bucket()?, none).await?;
+        call.registry().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
 
 /// Parses the rules of a `CORSConfiguration`.
 pub(super) fn parse(document: &[u8]) -> Result<Vec<CorsRule>, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     if root.children.is_empty() {
         return Err(Code::MalformedXml.into());
     }

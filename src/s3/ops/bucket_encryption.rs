@@ -13,7 +13,7 @@ use crate::s3::xml::{self, Element, Schema, Xml};
 
 /// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "ServerSideEncryptionConfiguration",
     &[Schema::of(
         "Rule",
@@ -74,7 +74,7 @@ impl PutBucketEncryption {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let change = SettingsChange::Encryption(Some(parse(&document)?));
-        call.directory().change_settings(call.bucket()?, change).await?;
+        call.registry().change_settings(call.bucket()?, change).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -89,7 +89,7 @@ impl DeleteBucketEncryption {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.directory().change_settings(call.bucket()?, SettingsChange::Encryption(None)).await?;
+        call.registry().change_settings(call.bucket()?, SettingsChange::Encryption(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -101,7 +101,7 @@ impl DeleteBucketEncryption {
 /// Returns `MalformedXML`, or `InvalidArgument` for a KMS key ID with an algorithm other than
 /// `aws:kms`.
 pub(super) fn parse(document: &[u8]) -> Result<DefaultEncryption, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     let rule = root.all("Rule").next().ok_or(Code::MalformedXml)?;
     if rule.children.is_empty() {
         return Err(Code::MalformedXml.into());

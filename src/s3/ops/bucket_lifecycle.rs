@@ -99,7 +99,7 @@ impl PutBucketLifecycleConfiguration {
             }
         }
         let change = SettingsChange::Lifecycle(rules, self.0);
-        call.directory().change_settings(bucket, change).await?;
+        call.registry().change_settings(bucket, change).await?;
         let mut reply = reply::empty(StatusCode::OK);
         reply::set(&mut reply, MINIMUM_SIZE_HEADER, minimum_size_name(self.0));
         Ok(reply)
@@ -117,7 +117,7 @@ impl DeleteBucketLifecycle {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Lifecycle(Vec::new(), SmallObjectRule::default());
-        call.directory().change_settings(call.bucket()?, none).await?;
+        call.registry().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -142,13 +142,13 @@ pub(super) const EXPIRATION_HEADER: &str = "x-amz-expiration";
 /// applies.
 pub(super) fn expiration(bucket: &BucketRecord, record: &ObjectRecord) -> Option<String> {
     let rules: &[LifecycleRule] = &bucket.settings.lifecycle;
-    let aging = LifecycleSubject {
+    let subject = LifecycleSubject {
         key: record.key.as_str(),
         object: Some((record.size, &record.settings.tags)),
         written: record.modified,
         rank: VersionPosition::Current,
     };
-    let (end, rule) = expiry(rules, &aging)?;
+    let (end, rule) = expiry(rules, &subject)?;
     let rule = percent::encode_path(rule);
     Some(format!("expiry-date=\"{}\", rule-id=\"{rule}\"", dates::http(end)))
 }

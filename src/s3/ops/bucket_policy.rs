@@ -50,7 +50,7 @@ impl PutBucketPolicy {
         let policy = Policy::parse(text, bucket.name.as_str());
         let policy = policy.map_err(|error| malformed(error.to_string()))?;
         let resolved = policy
-            .with_owner_ids(&|principal| resolve_principal(principal, bucket, call.directory()));
+            .with_owner_ids(&|principal| resolve_principal(principal, bucket, call.registry()));
         let resolved = resolved.map_err(|error| malformed(error.to_string()))?;
         if bucket.settings.blocked().block_public_policy && policy.is_public() {
             return Err(Code::AccessDenied.into());
@@ -59,7 +59,7 @@ impl PutBucketPolicy {
             Some(resolved) => SettingsChange::PolicyAsGiven(resolved, text.to_owned()),
             None => SettingsChange::Policy(Some(policy)),
         };
-        call.directory().change_settings(bucket, change).await?;
+        call.registry().change_settings(bucket, change).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -69,10 +69,10 @@ impl PutBucketPolicy {
 fn resolve_principal(
     principal: PrincipalRef<'_>,
     bucket: &BucketRecord,
-    directory: &Registry,
+    registry: &Registry,
 ) -> Option<String> {
     let owner = OwnerId(principal.id.to_owned());
-    let credential = directory.credential_of(&owner).or_else(|| directory.credential(principal.id));
+    let credential = registry.credential_of(&owner).or_else(|| registry.credential(principal.id));
     match principal.name {
         // The bucket owner remains a valid principal even if its credential has been deleted.
         None if owner == bucket.owner => Some(owner.0),
@@ -92,7 +92,7 @@ impl DeleteBucketPolicy {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.directory().change_settings(call.bucket()?, SettingsChange::Policy(None)).await?;
+        call.registry().change_settings(call.bucket()?, SettingsChange::Policy(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

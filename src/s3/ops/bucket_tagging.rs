@@ -40,7 +40,7 @@ impl PutBucketTagging {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let tags = tagging::from_document(&document, BUCKET_TAGS_MAX)?;
-        call.directory().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
+        call.registry().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -56,7 +56,7 @@ impl DeleteBucketTagging {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Tags(Tags::default());
-        call.directory().change_settings(call.bucket()?, none).await?;
+        call.registry().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

@@ -23,7 +23,7 @@ use super::version::{self, VERSION_HEADER};
 /// Size limit for the document. It fits 10,000 parts with one checksum each.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 const PARTS_MAX: usize = 10_000;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "CompleteMultipartUpload",
     &[Schema::of(
         "Part",
@@ -77,10 +77,10 @@ impl CompleteMultipartUpload {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;
         let (call, upload_summary) = call.authorize_upload(&self.key, self.upload).await?;
-        let encrypted = upload_summary.object.encryption.as_deref();
-        encryption::check_not_blocked(&call, encrypted)?;
-        encryption::check_repeated(&call.request, encrypted)?;
-        let early_headers = encryption::headers(encrypted, &call.request);
+        let upload_encryption = upload_summary.object.encryption.as_deref();
+        encryption::check_not_blocked(&call, upload_encryption)?;
+        encryption::check_repeated(&call.request, upload_encryption)?;
+        let early_headers = encryption::headers(upload_encryption, &call.request);
         let owned_call = call.clone();
         let work = async move { self.complete(&owned_call, parts).await };
         keepalive::respond(&call, LateFailure::ErrorDocument, early_headers, work).await
@@ -108,9 +108,10 @@ impl CompleteMultipartUpload {
         let version_header = version::created_id(&receipt.head).map(|id| (VERSION_HEADER, id));
         let expiration_header = expiration(bucket, &receipt.head)
             .map(|expiration_header| (EXPIRATION_HEADER, expiration_header));
-        let encrypted = encryption::headers(receipt.head.encryption.as_deref(), &call.request);
+        let encryption_headers =
+            encryption::headers(receipt.head.encryption.as_deref(), &call.request);
         let headers =
-            version_header.into_iter().chain(expiration_header).chain(encrypted).collect();
+            version_header.into_iter().chain(expiration_header).chain(encryption_headers).collect();
         Ok(OperationOutput { document: xml, served: receipt.served, headers })
     }
 
@@ -175,7 +176,7 @@ fn expected_checksum(request: &Request) -> Result<Option<ExpectedChecksum>, S3Er
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<Vec<CompletedPart>, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     let parts: Vec<CompletedPart> = root.all("Part").map(part).collect::<Result<_, _>>()?;
     if parts.is_empty() || parts.len() > PARTS_MAX {
         return Err(Code::MalformedXml.into());

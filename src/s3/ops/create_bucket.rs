@@ -25,7 +25,7 @@ use super::ownership_controls;
 const OWNERSHIP: &str = "x-amz-object-ownership";
 /// Size limit for a `CreateBucketConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "CreateBucketConfiguration",
     &[
         Schema::text("LocationConstraint"),
@@ -72,12 +72,12 @@ impl CreateBucket {
     }
 
     /// Returns the initial settings of the bucket.
-    fn settings(&self, owner: &OwnerId, directory: &Registry) -> Result<BucketSettings, S3Error> {
+    fn settings(&self, owner: &OwnerId, registry: &Registry) -> Result<BucketSettings, S3Error> {
         let acl = match &self.requested_acl {
             RequestedAcl::Unspecified => None,
             RequestedAcl::Canned(canned) => canned.list(owner, owner),
             RequestedAcl::Grants(grants) => {
-                acl::check_grantees(grants, &[owner], directory)?;
+                acl::check_grantees(grants, &[owner], registry)?;
                 Some(Acl(grants.clone()))
             }
         };
@@ -95,7 +95,7 @@ impl CreateBucket {
             configuration(&document, signed.unwrap_or(local_region))?;
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
-        let settings = self.settings(&owner, call.directory())?;
+        let settings = self.settings(&owner, call.registry())?;
         let settings = Arc::new(BucketSettings { tags, ..settings });
         let Self { name, level, n, locking, .. } = self;
         let location = format!("/{name}");
@@ -109,7 +109,7 @@ impl CreateBucket {
             locking,
             settings: Arc::clone(settings),
         };
-        match call.directory().create_bucket(requested).await {
+        match call.registry().create_bucket(requested).await {
             Ok(_) => {}
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
@@ -128,7 +128,7 @@ impl CreateBucket {
 
 /// Returns whether the existing bucket has the requested ACL, object ownership and tags.
 fn same_access_and_tags(call: &Call, name: &BucketName, requested: &BucketSettings) -> bool {
-    let existing = call.directory().bucket(name.as_str());
+    let existing = call.registry().bucket(name.as_str());
     existing.is_none_or(|existing| {
         let same_ownership =
             requested.ownership.is_none_or(|_| existing.settings.ownership == requested.ownership);
@@ -142,7 +142,7 @@ fn same_settings(
     name: &BucketName,
     (level, n, locking): (Option<Level>, Option<u8>, ObjectLocking),
 ) -> bool {
-    call.directory().bucket(name.as_str()).is_none_or(|existing| {
+    call.registry().bucket(name.as_str()).is_none_or(|existing| {
         let same_locking = existing.lock.is_some() == (locking == ObjectLocking::On);
         let same_level = level.is_none_or(|level| existing.level == level);
         same_locking && same_level && n.is_none_or(|n| existing.n == n)
@@ -162,7 +162,7 @@ pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configurati
     if document.iter().all(u8::is_ascii_whitespace) {
         return Ok(Configuration::default());
     }
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     let tags = root.all("Tags").next().map(|tags| tagging::from_tag_set(tags, BUCKET_TAGS_MAX));
     let tags = tags.transpose()?.unwrap_or_default();
     let location = root.child("LocationConstraint").unwrap_or_default().trim();

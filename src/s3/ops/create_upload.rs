@@ -35,7 +35,7 @@ impl CreateMultipartUpload {
         lock_headers::check(&call, &object)?;
         let settings = call.access.new_object.clone();
         let encryption = encryption::for_new_object(&call, &key).await?;
-        let encrypted = encryption::headers(encryption.as_deref(), &call.request);
+        let encryption_headers = encryption::headers(encryption.as_deref(), &call.request);
         let policy_headers = Some(upload_creation::policy_headers(&call.request));
         let object = NewObject { settings, encryption, policy_headers, ..object };
         let bucket = call.bucket()?;
@@ -47,7 +47,7 @@ impl CreateMultipartUpload {
         xml.text("UploadId", &upload.to_string());
         let mut reply = reply::xml(xml);
         reply::served(&mut reply, served);
-        for (name, value) in encrypted {
+        for (name, value) in encryption_headers {
             reply::set(&mut reply, name, &value);
         }
         add_abort_headers(&mut reply, bucket, (key.as_str(), initiated));

@@ -21,7 +21,7 @@ use super::version;
 const KEYS_MAX: usize = 1000;
 /// Size limit for the document. It fits 1,000 fully escaped keys of 1,024 bytes with their markup.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "Delete",
     &[
         Schema::text("Quiet"),
@@ -162,7 +162,7 @@ async fn try_delete(call: &Call, entry: &DeleteEntry) -> Result<DeletionResult, 
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<(Vec<DeleteEntry>, bool), S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     let quiet = root.child("Quiet").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     let entries: Vec<DeleteEntry> = root.all("Object").map(entry).collect::<Result<_, _>>()?;
     if entries.is_empty() || entries.len() > KEYS_MAX {

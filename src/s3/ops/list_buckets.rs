@@ -50,7 +50,7 @@ impl ListBuckets {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let region_matches =
             self.region.as_ref().is_none_or(|region| *region == call.shared.region);
-        let mut buckets = call.directory().buckets();
+        let mut buckets = call.registry().buckets();
         buckets.retain(|bucket| {
             let name = bucket.name.as_str();
             region_matches
@@ -63,7 +63,7 @@ impl ListBuckets {
         buckets.truncate(self.max);
 
         let mut xml = Xml::document("ListAllMyBucketsResult");
-        acl::owner_element(&mut xml, "Owner", &call.caller.writer(), call.directory());
+        acl::owner_element(&mut xml, "Owner", &call.caller.writer(), call.registry());
         xml.open("Buckets");
         for bucket in &buckets {
             xml.open("Bucket").text("Name", bucket.name.as_str());

@@ -179,7 +179,7 @@ pub(super) fn owner(
     settings: &ObjectSettings,
 ) -> Result<(), S3Error> {
     let owner = call.access.target()?.owner_of(settings);
-    acl::owner_element(xml, element, owner, call.directory());
+    acl::owner_element(xml, element, owner, call.registry());
     Ok(())
 }
 

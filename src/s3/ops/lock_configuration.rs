@@ -14,7 +14,7 @@ use super::lock_headers;
 
 /// Size limit for an `ObjectLockConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "ObjectLockConfiguration",
     &[
         Schema::text("ObjectLockEnabled"),
@@ -79,7 +79,7 @@ impl PutObjectLockConfiguration {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let rule = parse(&document)?;
-        call.directory().set_lock(call.bucket()?, rule).await?;
+        call.registry().set_lock(call.bucket()?, rule).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -90,7 +90,7 @@ impl PutObjectLockConfiguration {
 /// Returns `MalformedXML` or `InvalidRetentionPeriod`, or `NotImplemented` for an event-based hold.
 pub(super) fn parse(document: &[u8]) -> Result<LockRule, S3Error> {
     let malformed = || S3Error::new(Code::MalformedXml);
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     if root.child("ObjectLockEnabled").map(str::trim) != Some("Enabled") {
         return Err(malformed());
     }

@@ -30,7 +30,7 @@ impl GetObjectAcl {
         let owner = permit.owner_of(&record.settings);
         let acls_enabled = permit.bucket_for_lookup().settings.heeds_acls();
         let stored_acl = record.settings.acl.as_ref().filter(|_| acls_enabled);
-        let mut reply = reply::xml(acl::document(owner, stored_acl, call.directory()));
+        let mut reply = reply::xml(acl::document(owner, stored_acl, call.registry()));
         reply::served(&mut reply, served);
         Ok(reply)
     }
@@ -61,7 +61,7 @@ impl PutObjectAcl {
         let (record, _) = permit.read_record(call.catalog(), &self.key).await?;
         let owner = permit.owner_of(&record.settings).clone();
         let requested_acl = read_requested_acl(self.requested_acl, body, &owner).await?;
-        let stored_acl = requested_acl.resolve(&owner, bucket, call.directory())?;
+        let stored_acl = requested_acl.resolve(&owner, bucket, call.registry())?;
         let previous_owner = record.settings.owner;
         let change = move |old: &ObjectSettings| match old.owner == previous_owner {
             true => Ok(ObjectSettings { acl: stored_acl.clone(), ..old.clone() }),

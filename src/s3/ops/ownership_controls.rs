@@ -14,7 +14,7 @@ use crate::s3::xml::{self, Schema, Xml};
 
 /// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
-const SHAPE: Schema =
+const SCHEMA: Schema =
     Schema::of("OwnershipControls", &[Schema::of("Rule", &[Schema::text("ObjectOwnership")])]);
 
 /// The GetBucketOwnershipControls operation, which has no parameters.
@@ -52,7 +52,7 @@ impl PutBucketOwnershipControls {
         let bucket: &BucketRecord = call.bucket()?;
         check_acl_compatible(ownership, bucket.settings.acl.as_ref(), &bucket.owner)?;
         let ownership = SettingsChange::Ownership(Some(ownership));
-        call.directory().change_settings(bucket, ownership).await?;
+        call.registry().change_settings(bucket, ownership).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -67,7 +67,7 @@ impl DeleteBucketOwnershipControls {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.directory().change_settings(call.bucket()?, SettingsChange::Ownership(None)).await?;
+        call.registry().change_settings(call.bucket()?, SettingsChange::Ownership(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -101,7 +101,7 @@ pub(super) fn check_acl_compatible(
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<Ownership, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     let name = root.all("Rule").next().and_then(|rule| rule.child("ObjectOwnership"));
     Ok(name.and_then(|name| parse_ownership(name.trim())).ok_or(Code::MalformedXml)?)
 }

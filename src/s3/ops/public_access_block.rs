@@ -13,7 +13,7 @@ use crate::s3::xml::{self, Schema, Xml};
 /// Size limit for the document, which contains four booleans.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
 const ROOT: &str = "PublicAccessBlockConfiguration";
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     ROOT,
     &[
         Schema::text("BlockPublicAcls"),
@@ -58,7 +58,7 @@ impl PutPublicAccessBlock {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let block = SettingsChange::PublicAccess(Some(parse(&document)?));
-        call.directory().change_settings(call.bucket()?, block).await?;
+        call.registry().change_settings(call.bucket()?, block).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -73,9 +73,7 @@ impl DeletePublicAccessBlock {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.directory()
-            .change_settings(call.bucket()?, SettingsChange::PublicAccess(None))
-            .await?;
+        call.registry().change_settings(call.bucket()?, SettingsChange::PublicAccess(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }
@@ -83,7 +81,7 @@ impl DeletePublicAccessBlock {
 /// Parses a `PublicAccessBlockConfiguration`. An omitted setting is false.
 pub(super) fn parse(document: &[u8]) -> Result<PublicAccessBlock, S3Error> {
     let mut block = PublicAccessBlock::default();
-    for child in &xml::parse(document, &SHAPE)?.children {
+    for child in &xml::parse(document, &SCHEMA)?.children {
         let field = match child.name {
             "BlockPublicAcls" => &mut block.block_public_acls,
             "IgnorePublicAcls" => &mut block.ignore_public_acls,

@@ -12,7 +12,7 @@ use crate::s3::xml::{self, Schema, Xml};
 
 /// Size limit for a `VersioningConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
-const SHAPE: Schema = Schema::of(
+const SCHEMA: Schema = Schema::of(
     "VersioningConfiguration",
     // The S3 schema and the S3 API reference spell this element differently.
     &[Schema::text("Status"), Schema::text("MfaDelete"), Schema::text("MFADelete")],
@@ -53,7 +53,7 @@ impl PutBucketVersioning {
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let versioning = parse(&document)?;
-        call.directory().set_versioning(call.bucket()?, versioning).await?;
+        call.registry().set_versioning(call.bucket()?, versioning).await?;
         Ok(reply::empty(StatusCode::OK))
     }
 }
@@ -64,7 +64,7 @@ impl PutBucketVersioning {
 /// Returns `MalformedXML` or `IllegalVersioningConfigurationException`, or `NotImplemented` for MFA
 /// delete.
 pub(super) fn parse(document: &[u8]) -> Result<Versioning, S3Error> {
-    let root = xml::parse(document, &SHAPE)?;
+    let root = xml::parse(document, &SCHEMA)?;
     match root.child("MfaDelete").or_else(|| root.child("MFADelete")).map(str::trim) {
         None | Some("Disabled") => {}
         Some("Enabled") => {

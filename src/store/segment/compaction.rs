@@ -122,7 +122,7 @@ struct CompactionRound {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DeferReason {
     /// The segment holds an extent with a corrupt chunk.
-    Damaged,
+    Corrupt,
     /// The segment holds an extent whose deletion was in progress.
     Deleting,
 }
@@ -165,8 +165,8 @@ impl SegmentLog {
     /// these cases.
     pub async fn compact(&self, limits: CompactionLimits) -> Result<CompactionReport, StoreError> {
         let mut state = self.inner.compaction.lock().await;
-        let ledger = Arc::clone(&self.inner.usage);
-        let segments = self.inner.blocking(move || Ok(ledger.closed_segments())).await?;
+        let usage = Arc::clone(&self.inner.usage);
+        let segments = self.inner.blocking(move || Ok(usage.closed_segments())).await?;
         state.drop_removed_segments(&segments);
         let dead = state.dead(&segments);
         if !dead.is_empty() {
@@ -193,12 +193,12 @@ impl SegmentLog {
             state.count_idle_step();
             return Ok(CompactionReport::default());
         }
-        let done = self.compact_segments(&mut state, round, limits).await;
-        if matches!(done, Err(StoreError::Full { .. })) {
+        let result = self.compact_segments(&mut state, round, limits).await;
+        if matches!(result, Err(StoreError::Full { .. })) {
             // A new round with fewer victims may fit.
             state.round = None;
         }
-        done
+        result
     }
 
     async fn compact_segments(
@@ -228,7 +228,7 @@ impl SegmentLog {
                 report.step = CompactionStep::Kept;
             }
             let reason = match round.damaged.contains(&victim) {
-                true => DeferReason::Damaged,
+                true => DeferReason::Corrupt,
                 false => DeferReason::Deleting,
             };
             state.defer(victim, segment.live, reason);
@@ -250,7 +250,7 @@ impl CompactionState {
         let before = self.deferred.get(&number).filter(|deferred| deferred.live == live);
         let doubled = before.map_or(0, |deferred| deferred.backoff.saturating_mul(2));
         let backoff = match reason {
-            DeferReason::Damaged => doubled.clamp(CORRUPT_BACKOFF_MIN, CORRUPT_BACKOFF_MAX),
+            DeferReason::Corrupt => doubled.clamp(CORRUPT_BACKOFF_MIN, CORRUPT_BACKOFF_MAX),
             DeferReason::Deleting => 1,
         };
         self.deferred.insert(number, DeferredSegment { live, backoff, remaining: backoff });
@@ -343,12 +343,12 @@ impl Inner {
         round: &CompactionRound,
         copied_max: ByteCount,
     ) -> Result<Candidates, StoreError> {
-        let ledger = Arc::clone(&self.usage);
+        let usage = Arc::clone(&self.usage);
         let CompactionRound { victims, after, .. } = round.clone();
         let find = move || {
             let (mut copied, mut row_bytes) = (0_u64, 0_usize);
             let mut found = Candidates { extents: Vec::new(), more: false };
-            ledger.each_row(&after, &mut |key, row, runs| {
+            usage.each_row(&after, &mut |key, row, runs| {
                 if !runs.bytes_by_segment().any(|(number, _)| victims.contains(&number)) {
                     return Visit::Next;
                 }
@@ -502,10 +502,10 @@ impl Inner {
         extent: &Candidate,
         chunks: Range<u32>,
     ) -> Result<Vec<CheckedChunk>, StoreError> {
-        let (ledger, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
+        let (usage, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
         let (key, row, runs) = (extent.key, extent.row.clone(), Arc::clone(&extent.runs));
         let read = move || -> Result<Vec<CheckedChunk>, StoreError> {
-            if !ledger.is_current(key, &row)? {
+            if !usage.is_current(key, &row)? {
                 return Ok(Vec::new());
             }
             reader.read_many(key, &runs, chunks).into_iter().collect()

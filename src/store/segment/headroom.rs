@@ -41,7 +41,7 @@ pub(super) enum WriteSource {
     /// A client request, which is rejected when only the reserve is left.
     Client,
     /// Repair of data that other nodes already store.
-    Peers,
+    Repair,
 }
 
 /// The components of the reserve, in bytes.
@@ -60,7 +60,7 @@ impl Reserve {
         let all = all.min(total / RESERVE_DISK_DIVISOR);
         match source {
             WriteSource::Client => all,
-            WriteSource::Peers => all.saturating_sub(self.segment).max(all / 2),
+            WriteSource::Repair => all.saturating_sub(self.segment).max(all / 2),
         }
     }
 }
@@ -206,7 +206,7 @@ mod tests {
             let reserved = |source| reserve.reserved_bytes(source, disk << 20) >> 20;
 
             assert_eq!(
-                (reserved(WriteSource::Client), reserved(WriteSource::Peers)),
+                (reserved(WriteSource::Client), reserved(WriteSource::Repair)),
                 (client_reserve, repair_reserve)
             );
             assert!(repair_reserve >= segment + 2 * buffers);

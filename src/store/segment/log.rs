@@ -44,7 +44,7 @@ pub struct SegmentLog {
 }
 
 pub(super) struct Inner {
-    shared: Arc<WriteQueue>,
+    write_queue: Arc<WriteQueue>,
     pub(super) reader: Arc<Reader>,
     pub(super) files: Arc<SegmentFiles>,
     pub(super) usage: Arc<UsageTracker>,
@@ -121,17 +121,17 @@ impl SegmentLog {
             Arc::clone(&headroom),
         )?;
         let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
-        let shared = Arc::new(WriteQueue {
+        let write_queue = Arc::new(WriteQueue {
             queue: Mutex::new(Queue::default()),
             queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
             writer: Mutex::new(writer),
         });
-        let task = driver::start("segment writer", &shared, Arc::clone(&tasks));
+        let task = driver::start("segment writer", &write_queue, Arc::clone(&tasks));
         let reader = Arc::new(Reader::new(options.disk, meta, Arc::clone(&files)));
         let compaction = tokio::sync::Mutex::default();
         let inner = Inner {
-            shared,
+            write_queue,
             reader,
             files,
             usage,
@@ -148,7 +148,7 @@ impl SegmentLog {
     /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
-        self.with_source(WriteSource::Peers)
+        self.with_source(WriteSource::Repair)
     }
 
     pub(super) fn with_source(&self, source: WriteSource) -> Self {
@@ -198,7 +198,7 @@ impl SegmentLog {
         check_chunk(key, chunk, crc, &payload)?;
         let permit = self.inner.queue_capacity(payload.len()).await?;
         let action = Action::Chunk { number: chunk, crc, payload };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))
+        self.inner.write_queue.send(Work::Extent(key, self.source, action), Some(permit))
     }
 
     /// Makes the extent's chunks `0..chunks` durable together with `record`, which becomes the
@@ -220,7 +220,7 @@ impl SegmentLog {
         let permit = self.inner.queue_capacity(record.len()).await?;
         let (reply, receiver) = oneshot::channel();
         let action = Action::Seal { chunks, record, reply };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))?;
+        self.inner.write_queue.send(Work::Extent(key, self.source, action), Some(permit))?;
         receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
@@ -244,7 +244,7 @@ impl SegmentLog {
         let permit = self.inner.queue_capacity(bytes + record.len()).await?;
         let (reply, receiver) = oneshot::channel();
         let action = Action::Whole { chunks, record, reply };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))?;
+        self.inner.write_queue.send(Work::Extent(key, self.source, action), Some(permit))?;
         receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
@@ -252,7 +252,7 @@ impl SegmentLog {
     pub fn abandon(&self, extent: ExtentId, fragment: u8) {
         let key = FragmentKey { extent, fragment };
         // The send fails only if the log has stopped, and a stopped log never seals the extent.
-        drop(self.inner.shared.send(Work::Extent(key, self.source, Action::Abandon), None));
+        drop(self.inner.write_queue.send(Work::Extent(key, self.source, Action::Abandon), None));
     }
 
     /// Adds the local deletion of a sealed extent to `batch`. Once the batch is committed, the
@@ -330,7 +330,7 @@ impl SegmentLog {
     /// is running.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
-        self.inner.shared.queue.lock().stopped.clone()
+        self.inner.write_queue.queue.lock().stopped.clone()
     }
 
     /// Returns size statistics for `/metrics`.
@@ -366,22 +366,22 @@ impl Inner {
     ) -> Result<T, StoreError> {
         let permit = self.queue_capacity(bytes).await?;
         let (reply, receiver) = oneshot::channel();
-        self.shared.send(work(reply), Some(permit))?;
+        self.write_queue.send(work(reply), Some(permit))?;
         receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Stops the log, so that it rejects all further writes.
     pub(super) fn stop(&self, error: &StoreError) {
-        self.shared.stop(error);
+        self.write_queue.stop(error);
     }
 
     async fn queue_capacity(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
         // A request that is larger than the queue takes all of the queue's capacity.
         let bytes =
             u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.queue_bytes_max);
-        match Arc::clone(&self.shared.queue_capacity).acquire_many_owned(bytes).await {
+        match Arc::clone(&self.write_queue.queue_capacity).acquire_many_owned(bytes).await {
             Ok(permit) => Ok(permit),
-            Err(_closed) => Err(self.shared.stopped()),
+            Err(_closed) => Err(self.write_queue.stopped()),
         }
     }
 }
@@ -392,7 +392,7 @@ impl WriteQueue {
         if let Some(stopped) = &queue.stopped {
             return Err(stopped.clone());
         }
-        queue.requests.push_back(Request { work, permits: permit });
+        queue.requests.push_back(Request { work, permit });
         if !std::mem::replace(&mut queue.running, true) {
             self.wake.notify_one();
         }

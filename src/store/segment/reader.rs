@@ -74,7 +74,7 @@ impl Reader {
 
     /// Returns a page cache reader for a sealed extent, provided that its index row is cached and
     /// the disk is not busy.
-    pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<CachedExtent> {
+    pub(super) fn cached_extent(self: &Arc<Self>, key: FragmentKey) -> Option<CachedExtent> {
         if Arc::strong_count(&self.in_flight) > BUSY_READS_MIN {
             return None;
         }
@@ -269,24 +269,24 @@ fn check(
 /// Reads adjacent records into separate buffers, because a slow client may hold one record for a
 /// long time.
 fn read_records(files: &SegmentFiles, span: &[ChunkLocation]) -> Result<Vec<Bytes>, StoreError> {
-    let Some(place) = span.first().map(|first| first.address) else { return Ok(Vec::new()) };
+    let Some(address) = span.first().map(|first| first.address) else { return Ok(Vec::new()) };
     let unreadable = |error: StoreError| match error {
         // The file was never read, so this error does not indicate corruption.
         StoreError::TooManyFiles { .. } => error,
-        error => place.segment.corruption_error(error.to_string()),
+        error => address.segment.corruption_error(error.to_string()),
     };
     let length_of =
         |location: &ChunkLocation| usize::try_from(location.bytes()).unwrap_or(usize::MAX);
     let lengths: Vec<usize> = span.iter().map(length_of).collect();
     let length = lengths.iter().copied().fold(0, usize::saturating_add);
     if length > HEADER_BYTES + PAYLOAD_BYTES_MAX {
-        return Err(place.segment.corruption_error("an index row has an invalid chunk length"));
+        return Err(address.segment.corruption_error("an index row has an invalid chunk length"));
     }
-    let file = files.get_or_open(place.segment).map_err(unreadable)?;
-    let records = file.read_parts(place.offset, &lengths).map_err(unreadable)?;
+    let file = files.get_or_open(address.segment).map_err(unreadable)?;
+    let records = file.read_parts(address.offset, &lengths).map_err(unreadable)?;
     if records.iter().map(Bytes::len).sum::<usize>() < length {
-        let reason = format!("the segment ends before offset {} + {length}", place.offset);
-        return Err(place.segment.corruption_error(reason));
+        let reason = format!("the segment ends before offset {} + {length}", address.offset);
+        return Err(address.segment.corruption_error(reason));
     }
     Ok(records)
 }

@@ -111,7 +111,7 @@ pub(super) enum FileHeader {
     /// The header is intact, but has a different disk id, segment number or format.
     Foreign,
     /// The header is corrupt or incomplete.
-    Damaged,
+    Corrupt,
 }
 
 /// Encodes the file header of a segment.
@@ -128,11 +128,11 @@ pub(super) fn encode_file_header(disk: DiskId, segment: SegmentNumber) -> [u8; H
 
 /// Validates the file header at the start of `bytes`.
 pub(super) fn decode_file_header(bytes: &[u8], disk: DiskId, segment: SegmentNumber) -> FileHeader {
-    let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return FileHeader::Damaged };
+    let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return FileHeader::Corrupt };
     if bytes[..8] != FILE_MAGIC
         || Crc32c::of(&bytes[..CHECKSUM_OFFSET]).0 != read_u32(bytes, CHECKSUM_OFFSET)
     {
-        return FileHeader::Damaged;
+        return FileHeader::Corrupt;
     }
     if *bytes == encode_file_header(disk, segment) {
         FileHeader::Valid

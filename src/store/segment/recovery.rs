@@ -145,7 +145,7 @@ fn remove_unused(
         return Ok(());
     }
     let found = scan(files.disk().open(&last.file_name(), Create::MustExist)?, disk, last, 0)?;
-    if found.header == FileHeader::Damaged && found.seals.is_empty() {
+    if found.header == FileHeader::Corrupt && found.seals.is_empty() {
         tracing::warn!(segment = last.0, "removed a segment whose creation was interrupted");
         files.disk().remove(&last.file_name())?;
         files.disk().sync_folder()?;
@@ -167,7 +167,7 @@ fn read_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<RecordAddr
 struct Replay {
     seals: Vec<(SegmentNumber, FoundSeal)>,
     seen: BTreeMap<FragmentKey, RecordAddress>,
-    damaged: Vec<(RecordAddress, LostRecords)>,
+    corrupt_spans: Vec<(RecordAddress, LostRecords)>,
     end: Option<RecordAddress>,
 }
 
@@ -203,12 +203,12 @@ impl Recovery<'_> {
         }
         if found.length < from {
             self.record_corruption(number, found.length, from);
-            self.replay.damaged.push((
+            self.replay.corrupt_spans.push((
                 RecordAddress { segment: number, offset: found.length },
                 LostRecords::Anything,
             ));
         }
-        if found.header == FileHeader::Damaged {
+        if found.header == FileHeader::Corrupt {
             self.record_corruption(number, 0, HEADER_LENGTH.min(found.length));
         }
         if let Some(truncate_at) = self.truncation_offset(number, &found) {
@@ -248,9 +248,11 @@ impl Recovery<'_> {
     }
 
     fn add_scan(&mut self, number: SegmentNumber, from: u64, found: SegmentScan) {
-        for BadSpan { start, end, lost: hidden } in found.bad {
+        for BadSpan { start, end, lost } in found.bad {
             self.record_corruption(number, start, end);
-            self.replay.damaged.push((RecordAddress { segment: number, offset: start }, hidden));
+            self.replay
+                .corrupt_spans
+                .push((RecordAddress { segment: number, offset: start }, lost));
         }
         for (key, offset) in found.first_offsets {
             self.replay.seen.entry(key).or_insert(RecordAddress { segment: number, offset });
@@ -278,8 +280,8 @@ impl Recovery<'_> {
         let seals = self.replay.seals.iter().filter(|(_, seal)| seal.kind == RecordKind::Seal);
         let sealed: BTreeSet<FragmentKey> = seals.map(|(_, seal)| seal.key).collect();
         let mut suspects = BTreeSet::new();
-        for (corrupt_at, hidden) in &self.replay.damaged {
-            match hidden {
+        for (corrupt_at, lost) in &self.replay.corrupt_spans {
+            match lost {
                 LostRecords::Chunk => {}
                 LostRecords::Seal(key) => suspects.extend(Some(*key)),
                 LostRecords::Anything => suspects.extend(
@@ -372,7 +374,8 @@ impl Recovery<'_> {
         }
         rows.batch.put(Family::Chunks, chunks_key(seal.key, self.disk), seal.row.clone());
         if !moved || before.is_none() {
-            let is_complete = self.replay.damaged.is_empty() || self.is_intact(&seal, None)?;
+            let is_complete =
+                self.replay.corrupt_spans.is_empty() || self.is_intact(&seal, None)?;
             rows.batch.put(Family::Extents, extent_key(seal.key), seal.record);
             let value = if is_complete { Bytes::new() } else { Bytes::from_static(INCOMPLETE) };
             rows.batch.put(Family::Fresh, extent_key(seal.key), value);

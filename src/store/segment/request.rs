@@ -18,7 +18,7 @@ pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, StoreError>>;
 /// A queued request with its queue permit, which is released once the request is written.
 pub(super) struct Request {
     pub(super) work: Work,
-    pub(super) permits: Option<OwnedSemaphorePermit>,
+    pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
 pub(super) enum Work {

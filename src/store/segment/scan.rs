@@ -70,7 +70,7 @@ pub(super) fn scan(
     let mut scanner = Scanner { window: Window::new(file, length), disk, segment, length };
     let header = match scanner.window.view(0, HEADER_BYTES) {
         Ok(bytes) => decode_file_header(bytes, disk, segment),
-        Err(_) => FileHeader::Damaged,
+        Err(_) => FileHeader::Corrupt,
     };
     let mut found = SegmentScan {
         header,

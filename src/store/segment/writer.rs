@@ -125,7 +125,7 @@ impl Writer {
     /// Writes a group of requests and replies to its seals. Blocks.
     pub(super) fn write(&mut self, requests: Vec<Request>) {
         let mut group = Group::default();
-        for Request { work, permits: permit } in requests {
+        for Request { work, permit } in requests {
             group.permits.extend(permit);
             match work {
                 Work::Extent(key, source, action) => {

@@ -141,7 +141,7 @@ impl<'a> FailureState<'a> {
 
     /// Replaces the generic next step of each finding with the step that applies to the current
     /// failures.
-    pub(in crate::node) fn adapt(&self, findings: &mut [Finding]) {
+    pub(in crate::node) fn adapt_next_steps(&self, findings: &mut [Finding]) {
         let is_reported = |code| findings.iter().any(|it| HealthCode::of(it) == Some(code));
         let is_paused = is_reported(HealthCode::RepairPaused);
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
@@ -228,10 +228,10 @@ mod tests {
     fn advice(nodes: &[NodeStatus], lost: &[u8], code: HealthCode, next: &str) -> Vec<String> {
         let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
         let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();
-        let situation = FailureState::from_voters(nodes, &voters, &lost);
+        let failure_state = FailureState::from_voters(nodes, &voters, &lost);
         let mut findings = vec![code.finding("", next)];
-        findings.extend(situation.findings(&|_| false));
-        situation.adapt(&mut findings);
+        findings.extend(failure_state.findings(&|_| false));
+        failure_state.adapt_next_steps(&mut findings);
         findings.into_iter().map(|finding| finding.next).collect()
     }
 
@@ -240,11 +240,11 @@ mod tests {
         let advises_replacement = |nodes: &[NodeStatus]| {
             advice(nodes, &[], HealthCode::UnderReplicated, "").concat().contains("node replace")
         };
-        let mut one_voteless = nodes(3, &[3]);
-        one_voteless[1].votes = false;
+        let mut one_non_voting = nodes(3, &[3]);
+        one_non_voting[1].votes = false;
 
         assert!(advises_replacement(&nodes(3, &[3])));
-        for blocked in [nodes(2, &[2]), nodes(3, &[2, 3]), nodes(5, &[4, 5]), one_voteless] {
+        for blocked in [nodes(2, &[2]), nodes(3, &[2, 3]), nodes(5, &[4, 5]), one_non_voting] {
             assert!(!advises_replacement(&blocked), "{blocked:?}");
         }
     }

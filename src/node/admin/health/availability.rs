@@ -114,7 +114,8 @@ pub(in crate::node) fn availability(
         return availability;
     }
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
-    let widest = requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
+    let largest_factor =
+        requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
     for partition in layout.partitions().iter() {
         let replica_set = ReplicaSet::of(layout, partition);
         let of_replica = |node: &NodeId| {
@@ -124,7 +125,7 @@ pub(in crate::node) fn availability(
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
         availability.evaluate(partition, &nodes, requirements);
         let is_degraded =
-            replica_set.owners(widest).iter().any(|it| of_member(it) == NodeAbility::Down);
+            replica_set.owners(largest_factor).iter().any(|it| of_member(it) == NodeAbility::Down);
         availability.under_replicated += usize::from(is_degraded);
     }
     availability
@@ -178,10 +179,10 @@ impl QuorumAvailability {
 /// Returns the replication factors that need a majority of their replicas. Each item of `buckets`
 /// holds a bucket's replication factor, consistency level and key-value mode.
 fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usize> {
-    let decided = buckets.filter(|(n, level, kv)| {
+    let needing_majority = buckets.filter(|(n, level, kv)| {
         usize::from(*n) == DEFAULT_REPLICATION_FACTOR || !level.is_sloppy() || *kv == KvMode::Strong
     });
-    let mut factors: BTreeSet<usize> = decided.map(|(n, ..)| usize::from(n)).collect();
+    let mut factors: BTreeSet<usize> = needing_majority.map(|(n, ..)| usize::from(n)).collect();
     if factors.is_empty() {
         factors.insert(DEFAULT_REPLICATION_FACTOR);
     }
@@ -260,8 +261,8 @@ impl QuorumAvailability {
 }
 
 /// Formats the first few partition numbers and the nodes that the partitions are waiting for.
-fn describe_partitions(lacking: &QuorumShortfall) -> String {
-    let QuorumShortfall { partitions, waits_for } = lacking;
+fn describe_partitions(shortfall: &QuorumShortfall) -> String {
+    let QuorumShortfall { partitions, waits_for } = shortfall;
     let first: Vec<String> =
         partitions.iter().take(PARTITIONS_LISTED_MAX).map(u32::to_string).collect();
     let more = match partitions.len().saturating_sub(PARTITIONS_LISTED_MAX) {

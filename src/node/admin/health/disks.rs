@@ -67,7 +67,7 @@ pub(in crate::node) fn disk_problem(
 }
 
 /// Returns the [`WORST_DISK`] gossip value for `disks`, which is empty if no disk has a problem.
-pub(in crate::node) fn worst_disk_fact(disks: &[DiskDetails]) -> String {
+pub(in crate::node) fn worst_disk_gossip_value(disks: &[DiskDetails]) -> String {
     let with_problems = || disks.iter().filter(|disk| disk_problem(disk.condition, "").is_some());
     let Some(most_severe) = with_problems().max_by_key(|disk| disk.condition) else {
         return String::new();
@@ -167,20 +167,30 @@ pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Opti
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{WORST_DISK, findings, worst_disk_fact};
+    use super::{WORST_DISK, findings, worst_disk_gossip_value};
     use crate::membership::{Liveness, PeerState};
     use crate::store::{DiskCondition, DiskDetails};
     use crate::types::NodeId;
 
     fn disk(directory: &str, condition: DiskCondition) -> DiskDetails {
         let directory = directory.to_owned();
-        let (id, reason, space, figures, extents_left) = (None, None, None, None, None);
-        DiskDetails { folder: directory, id, condition, reason, space, figures, extents_left }
+        let (id, reason, space, stats, extents_left) = (None, None, None, None, None);
+        DiskDetails {
+            folder: directory,
+            id,
+            condition,
+            reason,
+            space,
+            figures: stats,
+            extents_left,
+        }
     }
 
     fn peer(liveness: Liveness, disks: &[DiskDetails]) -> PeerState {
-        let facts =
-            [("name".to_owned(), "n2".to_owned()), (WORST_DISK.to_owned(), worst_disk_fact(disks))];
+        let facts = [
+            ("name".to_owned(), "n2".to_owned()),
+            (WORST_DISK.to_owned(), worst_disk_gossip_value(disks)),
+        ];
         PeerState {
             node: NodeId::from_bytes([1; 16]),
             boot: 1,

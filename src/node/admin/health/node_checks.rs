@@ -127,13 +127,13 @@ pub(super) fn abbreviated_list(names: &[String]) -> String {
 /// Returns a finding if two running nodes have the same name or address.
 fn duplicate_node_finding(peers: &[PeerState]) -> Option<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).cloned().collect::<Vec<_>>();
-    find_node_conflict(&up).map(|alike| {
+    find_node_conflict(&up).map(|conflict| {
         HealthCode::DuplicateNodes.finding(
             format!(
-                "{alike}: if one of them loses its disk, the cluster cannot tell which member to \
+                "{conflict}: if one of them loses its disk, the cluster cannot tell which member to \
                  rebuild"
             ),
-            alike.advice(),
+            conflict.advice(),
         )
     })
 }

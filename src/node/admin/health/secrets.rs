@@ -17,7 +17,7 @@ use super::node_checks::abbreviated_list;
 impl Node {
     /// Returns the findings about this node's secret and the secrets of its peers.
     pub(super) fn secret_findings(&self) -> Vec<Finding> {
-        self.sealed_finding().into_iter().chain(self.mismatch_finding()).collect()
+        self.undecryptable_finding().into_iter().chain(self.mismatch_finding()).collect()
     }
 
     /// Returns an error if this node has the wrong secret, because its lists of credentials and
@@ -39,9 +39,9 @@ impl Node {
             || (is_rejected() && is_alone() && self.directory.credentials().is_empty())
     }
 
-    fn sealed_finding(&self) -> Option<Finding> {
-        let sealed = self.directory.sealed_credentials();
-        let keys = sealed.iter().filter(|id| is_named_key(id)).count();
+    fn undecryptable_finding(&self) -> Option<Finding> {
+        let undecryptable = self.directory.sealed_credentials();
+        let keys = undecryptable.iter().filter(|id| is_named_key(id)).count();
         let (name, is_locked) = (&self.settings.name, self.directory.is_locked());
         let cause = match is_locked {
             true => format!("node {name} has the wrong cluster.secret"),
@@ -52,15 +52,15 @@ impl Node {
         let summary = format!(
             "{cause}: it cannot decrypt {} and {keys} (encrypted under a different \
              cluster.secret): {}",
-            counted((sealed.len() - keys) as u64, "credential"),
-            abbreviated_list(&sealed),
+            counted((undecryptable.len() - keys) as u64, "credential"),
+            abbreviated_list(&undecryptable),
             keys = counted(keys as u64, "encryption key")
         );
         let next = "restart the nodes with their original cluster.secret, or set the original as \
              cluster.previous_secret to rotate it; if that secret is lost, create new \
              credentials (quorate key create) and delete the ones that 'quorate secret status' \
              lists";
-        (!sealed.is_empty())
+        (!undecryptable.is_empty())
             .then(|| HealthCode::CredentialsSealed.conditional_finding(is_critical, summary, next))
     }
 

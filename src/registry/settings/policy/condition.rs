@@ -292,7 +292,7 @@ mod tests {
     struct FixedValues<'a>(Option<&'a [&'a str]>);
 
     impl ConditionContext for FixedValues<'_> {
-        fn values(&self, _fact: &ConditionKey) -> Option<Vec<String>> {
+        fn values(&self, _key: &ConditionKey) -> Option<Vec<String>> {
             self.0.map(|values| values.iter().map(|value| (*value).to_owned()).collect())
         }
     }

@@ -63,7 +63,7 @@ const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
 pub trait ConditionContext {
     /// Returns the values of a condition key. The list is empty if the request lacks the key.
     /// Returns `None` if the values are not known yet.
-    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>>;
+    fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>>;
 }
 
 /// Supported condition keys, in lowercase, with the property that each refers to.
@@ -135,9 +135,10 @@ impl ConditionKey {
             ("s3:requestobjecttag", tag) if !tag.is_empty() => {
                 Some(Self::RequestObjectTag(tag.to_owned()))
             }
-            (name, "") if !key.contains('/') => {
-                KEYS.iter().find(|(known, _)| *known == name).map(|(_, fact)| fact.clone())
-            }
+            (name, "") if !key.contains('/') => KEYS
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, condition_key)| condition_key.clone()),
             _ => None,
         }
     }
@@ -157,8 +158,11 @@ impl ConditionKey {
 
     /// Parses a policy variable. Only single-valued keys that describe the caller can be variables.
     pub(super) fn parse_variable(name: &str) -> Option<Self> {
-        Self::parse_key(name).filter(|fact| {
-            matches!(fact, Self::UserName | Self::UserId | Self::PrincipalArn | Self::PrincipalType)
+        Self::parse_key(name).filter(|condition_key| {
+            matches!(
+                condition_key,
+                Self::UserName | Self::UserId | Self::PrincipalArn | Self::PrincipalType
+            )
         })
     }
 }

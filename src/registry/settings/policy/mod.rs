@@ -117,7 +117,7 @@ impl Policy {
             let reason = "Policy exceeds the maximum allowed document size.";
             return Err(MalformedPolicy::new(reason));
         }
-        let statements = read(text)?;
+        let statements = parse_statements(text)?;
         if statements.iter().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
             let reason = "Policy has too many patterns with a wildcard on both sides.";
             return Err(MalformedPolicy::new(reason));
@@ -179,7 +179,7 @@ impl Policy {
 
 impl From<String> for Policy {
     fn from(text: String) -> Self {
-        let statements = read(&text).ok().map(Arc::from);
+        let statements = parse_statements(&text).ok().map(Arc::from);
         Self { text: text.into(), statements }
     }
 }
@@ -198,7 +198,7 @@ impl PartialEq for Policy {
 
 impl Eq for Policy {}
 
-fn read(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
+fn parse_statements(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
     let document = serde_json::from_str::<Json>(text).map_err(|error| {
         MalformedPolicy::new(format!(
             "Policies must be valid JSON without duplicate fields: {error}"

@@ -152,8 +152,8 @@ impl Pattern {
         let mut tokens = Vec::with_capacity(self.0.len());
         for token in &self.0 {
             match token {
-                Token::Variable(fact, default) => {
-                    let value = context.values(fact).unwrap_or_default().into_iter().next();
+                Token::Variable(key, default) => {
+                    let value = context.values(key).unwrap_or_default().into_iter().next();
                     let value = value.or_else(|| default.clone())?;
                     add_text(&mut tokens, &value);
                 }
@@ -178,7 +178,7 @@ fn variable(inner: &str) -> Option<Token> {
             (name, Some(text.to_owned()))
         }
     };
-    ConditionKey::parse_variable(name.trim()).map(|fact| Token::Variable(fact, default))
+    ConditionKey::parse_variable(name.trim()).map(|key| Token::Variable(key, default))
 }
 
 fn unknown_variable(name: &str) -> MalformedPolicy {
@@ -246,8 +246,8 @@ mod tests {
     struct CallerName(Option<&'static str>);
 
     impl ConditionContext for CallerName {
-        fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
-            let is_name = *fact == ConditionKey::UserName;
+        fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+            let is_name = *key == ConditionKey::UserName;
             Some(self.0.filter(|_| is_name).map(str::to_owned).into_iter().collect())
         }
     }
@@ -271,7 +271,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn patterns_fit_by_their_definition(rule in "[aé?*]{0,9}", text in "[aé]{0,9}") {
+        fn patterns_match_like_the_reference_implementation(rule in "[aé?*]{0,9}", text in "[aé]{0,9}") {
             let chars = |text: &str| text.chars().collect::<Vec<_>>();
 
             let matches_text = pattern(&rule).matches_text(&text, &CallerName(None));
@@ -287,9 +287,9 @@ mod tests {
         let long = pattern(&format!("*{}b*", many("a")));
 
         let start = clock.monotonic();
-        let matches_text = (0..200).any(|_| long.matches_text(&text, &CallerName(None)));
+        let is_match = (0..200).any(|_| long.matches_text(&text, &CallerName(None)));
 
-        assert!(!matches_text);
+        assert!(!is_match);
         assert!(clock.monotonic().since(start).as_secs() < 5);
     }
 

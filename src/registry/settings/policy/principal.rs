@@ -139,7 +139,7 @@ pub(super) fn with_owner_ids(
     let mut document: Value =
         serde_json::from_str(text).map_err(|error| MalformedPolicy::new(error.to_string()))?;
     let statements: Vec<&mut Value> = match document.get_mut("Statement") {
-        Some(Value::Array(parse_list)) => parse_list.iter_mut().collect(),
+        Some(Value::Array(list)) => list.iter_mut().collect(),
         Some(one) => vec![one],
         None => Vec::new(),
     };
@@ -152,7 +152,7 @@ pub(super) fn with_owner_ids(
         fields.filter_map(|(_, field)| field.as_object_mut()).flat_map(|kinds| kinds.values_mut());
     for kind in kinds {
         let principals: Vec<&mut Value> = match kind {
-            Value::Array(parse_list) => parse_list.iter_mut().collect(),
+            Value::Array(list) => list.iter_mut().collect(),
             one => vec![one],
         };
         for principal in principals {

@@ -12,15 +12,15 @@ const BUCKET: &str = "photos";
 struct TestContext(Vec<(ConditionKey, Vec<String>)>);
 
 impl TestContext {
-    fn with(mut self, fact: ConditionKey, values: &[&str]) -> Self {
-        self.0.push((fact, values.iter().map(|value| (*value).to_owned()).collect()));
+    fn with(mut self, key: ConditionKey, values: &[&str]) -> Self {
+        self.0.push((key, values.iter().map(|value| (*value).to_owned()).collect()));
         self
     }
 }
 
 impl ConditionContext for TestContext {
-    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
-        self.0.iter().find(|(known, _)| known == fact).map(|(_, values)| values.clone())
+    fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+        self.0.iter().find(|(known, _)| known == key).map(|(_, values)| values.clone())
     }
 }
 
@@ -35,14 +35,14 @@ fn request_for<'a>(
     caller: Option<&'a str>,
     action: &'a str,
     resource: &'a str,
-    facts: &'a TestContext,
+    context: &'a TestContext,
 ) -> PolicyRequest<'a> {
     let caller = caller.map(|owner| CallerIdentity { owner, name: "ann", access_key_id: "QKANN" });
     PolicyRequest {
         who: caller,
         action,
         resource: Some(resource),
-        facts,
+        facts: context,
         stage: EvaluationStage::Final,
     }
 }
@@ -91,8 +91,9 @@ fn all_conditions_of_a_statement_must_hold() {
     );
     let policy = policy(&[&statement]);
     let tag = || ConditionKey::ExistingObjectTag("class".into());
-    let decide =
-        |facts: &TestContext| policy.opinion(&request_for(None, "s3:GetObject", "photos/x", facts));
+    let decide = |context: &TestContext| {
+        policy.opinion(&request_for(None, "s3:GetObject", "photos/x", context))
+    };
     let with = |class, secure| {
         TestContext::default().with(tag(), class).with(ConditionKey::SecureTransport, &[secure])
     };

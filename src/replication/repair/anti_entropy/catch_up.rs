@@ -34,7 +34,10 @@ impl Repair {
             replication_factors.iter().map(|n| ReplicaAssignments::of(layout, partition, *n));
         let assignments: Vec<ReplicaAssignments> =
             assignments.filter(|assignments| assignments.seat(me).is_some()).collect();
-        let before = layout.shift(partition).map(|shift| &shift.before[..]).unwrap_or_default();
+        let before = layout
+            .shift(partition)
+            .map(|reassignment| &reassignment.before[..])
+            .unwrap_or_default();
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
         // Try nodes that appear to be down last, because their requests are slow to fail.
@@ -91,16 +94,16 @@ impl Repair {
         while let Some(start) = from {
             let request = RepairOperation::Promises { from: start };
             let (reply, _) = self.call(&scope, peer, request, Bytes::new()).await?;
-            let RepairReply::Promises { page: told, standing } = reply else {
+            let RepairReply::Promises { page: promises, quorum_status } = reply else {
                 return Err(unexpected(&reply));
             };
-            if standing != QuorumStatus::Counted {
+            if quorum_status != QuorumStatus::Counted {
                 return Ok(false);
             }
-            for vote in &told.votes {
+            for vote in &promises.votes {
                 are_compatible &= replica.adopt_promise(partition, vote).await?;
             }
-            from = told.next;
+            from = promises.next;
         }
         if !are_compatible {
             probe::sometimes("a joining replica waited for a row to be rewritten");

@@ -109,8 +109,8 @@ impl Repair {
         for &target in scope.replica_set().owners(usize::from(tree.n)) {
             let remote_rows = self.fetch_row_digests(scope, target, tree, start, page).await?;
             let has = |row: &&RowDigest| {
-                let held = remote_rows.get(&row.key);
-                held.is_some_and(|held| held.digest == row.digest && !held.missing)
+                let remote = remote_rows.get(&row.key);
+                remote.is_some_and(|remote| remote.digest == row.digest && !remote.missing)
             };
             let wanted: Vec<&RowDigest> = page.rows.iter().filter(|row| !has(row)).collect();
             for batch in wanted.chunks(ROWS_PER_PUSH) {
@@ -172,26 +172,26 @@ impl Repair {
         let (mut pushed_rows, mut bytes) = (Vec::new(), BytesMut::new());
         for digest in rows {
             let Some(row) = RowKey::parse(tree.table, &digest.key) else { continue };
-            let held = replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await?;
-            let Some(record) = held.record else { continue };
-            let known = remote_rows.get(&digest.key);
+            let contents = replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await?;
+            let Some(record) = contents.record else { continue };
+            let remote = remote_rows.get(&digest.key);
             // An extent row is either live or deleted, so a different digest means that one side
             // has deleted the extent.
-            let is_deleted = known.is_some_and(|known| known.digest != digest.digest);
+            let is_deleted = remote.is_some_and(|remote| remote.digest != digest.digest);
             if tree.table == TableId::Extents
                 && !is_deleted
                 && let Err(reason) = self.hints.push_extent(target, &row, &record).await
             {
                 tracing::debug!(%partition, %target, reason, "failed to hand off extent bytes; will retry");
                 lacking.push(digest.key.clone());
-                if known.is_some() {
+                if remote.is_some() {
                     continue;
                 }
                 // Send the row anyway. A replica that has the row fetches its share of the bytes
                 // itself.
             }
-            bytes.extend_from_slice(&held.inline);
-            let inline_length = u32::try_from(held.inline.len()).unwrap_or(u32::MAX);
+            bytes.extend_from_slice(&contents.inline);
+            let inline_length = u32::try_from(contents.inline.len()).unwrap_or(u32::MAX);
             pushed_rows.push(HandoffRow {
                 row: WireRowKey::of(&row),
                 n: tree.n,
@@ -222,7 +222,8 @@ fn may_drop_row(
     node: NodeId,
     lacking: Option<&BTreeSet<NodeId>>,
 ) -> bool {
-    let replicas: BTreeSet<NodeId> = assignments.owners.iter().map(|seat| seat.node).collect();
+    let replicas: BTreeSet<NodeId> =
+        assignments.owners.iter().map(|assignment| assignment.node).collect();
     let merged_by = lacking.map_or_else(|| replicas.clone(), |lacking| &replicas - lacking);
     // Weaker than the model: this assumes that every replica counts. Only the regular handoff waits
     // for that before it starts; the final sweep of a leaving node does not.

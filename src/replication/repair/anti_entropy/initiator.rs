@@ -76,9 +76,11 @@ impl Repair {
         peer: NodeId,
     ) -> Result<Option<ExchangeSummary>, ReplicationError> {
         let scope = self.scope(partition)?;
-        let (report, standing) = self.run_exchange(&scope, peer).await?;
+        let (report, quorum_status) = self.run_exchange(&scope, peer).await?;
         self.pause_for(Duration::ZERO).await;
-        Ok(report.complete.then_some(ExchangeSummary { standing, pulled: report.pulled }))
+        Ok(report
+            .complete
+            .then_some(ExchangeSummary { standing: quorum_status, pulled: report.pulled }))
     }
 
     async fn run_exchange(
@@ -119,10 +121,10 @@ impl Repair {
         let operation = RepairOperation::Compare { roots, exchange };
         let (reply, _) = self.call(scope, peer, operation, Bytes::new()).await?;
         let RepairReply::Compared {
-            watermark: floor,
+            watermark: peer_watermark,
             missing,
             differing: differing_trees,
-            standing,
+            quorum_status,
         } = reply
         else {
             return Err(unexpected(&reply));
@@ -139,7 +141,7 @@ impl Repair {
             peer,
             exchange,
             local_watermark,
-            remote_watermark: floor,
+            remote_watermark: peer_watermark,
             report: ExchangeReport {
                 complete: true,
                 missing_local: self.hints.referenced(partition, trees.missing),
@@ -147,7 +149,7 @@ impl Repair {
                 ..ExchangeReport::default()
             },
         };
-        let in_sync = differing_trees.is_empty() && local_watermark == floor;
+        let in_sync = differing_trees.is_empty() && local_watermark == peer_watermark;
         if !in_sync {
             for tree in differing_trees.into_iter().filter(|tree| tree.n >= min_factor) {
                 let local = trees.sums.get(&tree).cloned().unwrap_or_default();
@@ -156,9 +158,9 @@ impl Repair {
             session.finish().await?;
         }
         if session.report.complete {
-            self.record_exchange(partition, peer, standing);
+            self.record_exchange(partition, peer, quorum_status);
         }
-        Ok((session.report, standing))
+        Ok((session.report, quorum_status))
     }
 }
 
@@ -270,7 +272,7 @@ impl ExchangeSession<'_> {
                 keys: rest[..rest.len().min(BATCH_ROWS)].to_vec(),
             };
             let (reply, bytes) = self.send_request(operation, Bytes::new()).await?;
-            let RepairReply::Records { rows, examined, corrupt: damaged } = reply else {
+            let RepairReply::Records { rows, examined, corrupt: corrupt_rows } = reply else {
                 return Err(unexpected(&reply));
             };
             let examined = usize::try_from(examined).unwrap_or(0).min(rest.len());
@@ -278,7 +280,7 @@ impl ExchangeSession<'_> {
                 return Err(unavailable("the peer returned none of the requested rows".to_owned()));
             }
             rest = &rest[examined..];
-            self.report.complete &= damaged == 0;
+            self.report.complete &= corrupt_rows == 0;
             self.merge(tree, rows, bytes).await?;
             self.repair.pause_for(PAUSE_MIN).await;
         }
@@ -296,12 +298,12 @@ impl ExchangeSession<'_> {
         let mut already_purged = Vec::new();
         let mut to_merge = Vec::new();
         for handoff_row in rows {
-            let stamp = replica.stamp_of(tree.table, &handoff_row.record)?.time;
+            let timestamp = replica.stamp_of(tree.table, &handoff_row.record)?.time;
             let purged =
-                stamp <= self.local_watermark && self.remote_watermark < self.local_watermark;
-            let held =
+                timestamp <= self.local_watermark && self.remote_watermark < self.local_watermark;
+            let contents =
                 replica.fetch(&handoff_row.row, self.scope.partition, ReadDetail::Digest).await?;
-            if purged && held.record.is_none() {
+            if purged && contents.record.is_none() {
                 let key = handoff_row.row.stored(self.scope.partition).slice(4..);
                 already_purged.push((key, ByteArray::new(digest_of(&handoff_row.record))));
                 continue;
@@ -371,8 +373,8 @@ impl ExchangeSession<'_> {
         bytes: &mut BytesMut,
     ) -> Result<Option<HandoffRow>, ReplicationError> {
         let (replica, partition) = (self.repair.coordinator.replica(), self.scope.partition);
-        let held = match replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await {
-            Ok(held) => held,
+        let contents = match replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await {
+            Ok(contents) => contents,
             Err(error) => {
                 tracing::error!(
                     %error,
@@ -382,14 +384,14 @@ impl ExchangeSession<'_> {
                 return Ok(None);
             }
         };
-        let Some(record) = held.record else { return Ok(None) };
+        let Some(record) = contents.record else { return Ok(None) };
         let digest = digest_of(&record);
         if remote == Some(digest) {
             return Ok(None);
         }
-        let stamp = replica.stamp_of(tree.table, &record)?.time;
+        let timestamp = replica.stamp_of(tree.table, &record)?.time;
         let lower = self.local_watermark < self.remote_watermark;
-        if lower && remote.is_none() && stamp <= self.remote_watermark {
+        if lower && remote.is_none() && timestamp <= self.remote_watermark {
             // The peer once held this row and has purged it, after all replicas agreed that it was
             // deleted.
             let erased = replica.erase(&row, partition, Some(digest)).await?;
@@ -397,8 +399,8 @@ impl ExchangeSession<'_> {
             probe::sometimes("an exchange erases a row that the peer purged");
             return Ok(None);
         }
-        bytes.extend_from_slice(&held.inline);
-        let inline_length = u32::try_from(held.inline.len()).unwrap_or(u32::MAX);
+        bytes.extend_from_slice(&contents.inline);
+        let inline_length = u32::try_from(contents.inline.len()).unwrap_or(u32::MAX);
         Ok(Some(HandoffRow { row: WireRowKey::of(&row), n: tree.n, record, inline_length }))
     }
 

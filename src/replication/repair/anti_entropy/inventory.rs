@@ -150,7 +150,7 @@ impl Inventory {
             let missing_then =
                 report.map_or(0, |report| if is_replica_down { report.4 } else { 0 });
             let missing_now = missing.get(&partition).copied().unwrap_or(0);
-            let statuses = replicas.iter().filter_map(|owner| nodes.get(owner));
+            let statuses = replicas.iter().filter_map(|replica| nodes.get(replica));
             let awake_since = statuses.map(|repair: &NodeRepairStatus| repair.awake_since).max();
             let full = report.and_then(|_| *full_verifications.get(&(partition, wanted))?);
             PartitionRedundancy {

@@ -50,7 +50,7 @@ pub(crate) struct RepairRequest {
     pub(crate) watermark: HybridTime,
     /// Whether the sender's replica counts toward quorums.
     #[serde(rename = "s", default = "counted")]
-    pub(crate) standing: QuorumStatus,
+    pub(crate) quorum_status: QuorumStatus,
     #[serde(rename = "a")]
     pub(crate) operation: RepairOperation,
 }
@@ -176,7 +176,8 @@ pub(crate) enum RepairReply {
         missing: u64,
         differing: Vec<TreeId>,
         #[serde(default = "counted")]
-        standing: QuorumStatus,
+        #[serde(rename = "standing")]
+        quorum_status: QuorumStatus,
     },
     /// The attachment holds the leaves.
     Leaves,
@@ -221,7 +222,8 @@ pub(crate) enum RepairReply {
     Promises {
         #[serde(rename = "told")]
         page: PromisePage,
-        standing: QuorumStatus,
+        #[serde(rename = "standing")]
+        quorum_status: QuorumStatus,
     },
     /// The responder is rebuilding the partition.
     Rebuilding,

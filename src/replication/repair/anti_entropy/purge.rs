@@ -73,9 +73,9 @@ impl Repair {
         while let Some(start) = from {
             let shared_replica = Arc::clone(replica);
             let page = self.rows().scan_with(move |meta| {
-                let are_abandoned =
+                let is_bucket_deleted =
                     |routing: &[u8]| shared_replica.is_bucket_deleted(table, routing);
-                local::read_purgeable(meta, (partition, table), &start, &are_abandoned)
+                local::read_purgeable(meta, (partition, table), &start, &is_bucket_deleted)
             });
             let (tombstones, next) = page.await?;
             let erasures = tombstones.into_iter().map(|(row, record)| async move {

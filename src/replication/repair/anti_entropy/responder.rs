@@ -63,7 +63,7 @@ pub(super) fn unpack(
 struct Sender {
     node: NodeId,
     watermark: HybridTime,
-    standing: QuorumStatus,
+    quorum_status: QuorumStatus,
 }
 
 /// Whether an exchange transferred everything.
@@ -138,7 +138,7 @@ impl Repair {
             });
         }
         let watermark = request.watermark;
-        let sender = Sender { node: peer, watermark, standing: request.standing };
+        let sender = Sender { node: peer, watermark, quorum_status: request.quorum_status };
         match request.operation {
             RepairOperation::Compare { roots, exchange } => {
                 self.compare(&scope, sender, exchange, &roots).await
@@ -165,8 +165,8 @@ impl Repair {
             }
             RepairOperation::Promises { from } => {
                 let page = self.coordinator.replica().promises(scope.partition, from).await?;
-                let standing = self.coordinator.quorum_status(scope.partition);
-                without_attachment(RepairReply::Promises { page, standing })
+                let quorum_status = self.coordinator.quorum_status(scope.partition);
+                without_attachment(RepairReply::Promises { page, quorum_status })
             }
             RepairOperation::ExchangeWith { peer } => {
                 let report = self.exchange(&scope, peer).await?;
@@ -234,7 +234,7 @@ impl Repair {
         exchange: HybridTime,
         roots: &[TreeRoot],
     ) -> ResponseResult {
-        let Sender { node: peer, watermark, standing } = sender;
+        let Sender { node: peer, watermark, quorum_status } = sender;
         if !self.built.load(Ordering::Acquire) {
             let reason = "the replica is still building its Merkle trees".to_owned();
             return without_attachment(RepairReply::Refused { reason });
@@ -250,14 +250,14 @@ impl Repair {
         let local_roots = self.roots.of(partition, &trees.sums);
         let differing = differing_trees(&local_roots, roots, min_factor);
         if differing.is_empty() && local_watermark == watermark {
-            self.record_exchange(partition, peer, standing);
+            self.record_exchange(partition, peer, quorum_status);
         } else {
             self.open_exchanges.lock().start((partition, peer), exchange, watermark);
         }
-        let standing = self.coordinator.quorum_status(partition);
+        let quorum_status = self.coordinator.quorum_status(partition);
         let (watermark, missing) =
             (local_watermark, self.hints.referenced(partition, trees.missing));
-        without_attachment(RepairReply::Compared { watermark, missing, differing, standing })
+        without_attachment(RepairReply::Compared { watermark, missing, differing, quorum_status })
     }
 
     async fn leaves(&self, scope: &PartitionScope, tree: TreeId) -> ResponseResult {
@@ -307,22 +307,22 @@ impl Repair {
             examined += 1;
             let Some(row) = RowKey::parse(tree.table, key) else { continue };
             let replica = self.coordinator.replica();
-            let held = match replica.fetch(&row, scope.partition, ReadDetail::RecordAndBytes).await
-            {
-                Ok(held) => held,
-                Err(error) => {
-                    tracing::error!(
-                        %error,
-                        "skipped a row that a peer needs because the local copy is corrupt"
-                    );
-                    corrupt += 1;
-                    continue;
-                }
-            };
-            let Some(record) = held.record else { continue };
-            batch_bytes += key.len() + record.len() + held.inline.len();
-            bytes.extend_from_slice(&held.inline);
-            let inline_length = u32::try_from(held.inline.len()).unwrap_or(u32::MAX);
+            let contents =
+                match replica.fetch(&row, scope.partition, ReadDetail::RecordAndBytes).await {
+                    Ok(contents) => contents,
+                    Err(error) => {
+                        tracing::error!(
+                            %error,
+                            "skipped a row that a peer needs because the local copy is corrupt"
+                        );
+                        corrupt += 1;
+                        continue;
+                    }
+                };
+            let Some(record) = contents.record else { continue };
+            batch_bytes += key.len() + record.len() + contents.inline.len();
+            bytes.extend_from_slice(&contents.inline);
+            let inline_length = u32::try_from(contents.inline.len()).unwrap_or(u32::MAX);
             rows.push(HandoffRow { row: WireRowKey::of(&row), n: tree.n, record, inline_length });
             if batch_bytes >= BATCH_BYTES {
                 break;
@@ -374,8 +374,8 @@ impl Repair {
         let mut erased = 0;
         for (key, digest) in keys {
             let Some(row) = RowKey::parse(tree.table, &key) else { continue };
-            let held = replica.fetch(&row, partition, ReadDetail::Record).await?;
-            let Some(record) = held.record else { continue };
+            let contents = replica.fetch(&row, partition, ReadDetail::Record).await?;
+            let Some(record) = contents.record else { continue };
             if replica.stamp_of(tree.table, &record)?.time <= watermark {
                 erased += u64::from(replica.erase(&row, partition, Some(digest)).await?);
             }
@@ -392,7 +392,7 @@ impl Repair {
         exchange: HybridTime,
         complete: Completion,
     ) -> ResponseResult {
-        let Sender { node: peer, watermark: current_watermark, standing } = sender;
+        let Sender { node: peer, watermark: current_watermark, quorum_status } = sender;
         let partition = scope.partition;
         // Ignore an exchange that started before this node restarted, because the disk may have
         // been rolled back since.
@@ -407,7 +407,7 @@ impl Repair {
         }
         let missing = self.missing_rows(partition).await?;
         if let (Completion::Yes, Some(_)) = (complete, start_watermark) {
-            self.record_exchange(partition, peer, standing);
+            self.record_exchange(partition, peer, quorum_status);
         }
         without_attachment(RepairReply::Finished { missing })
     }

@@ -322,13 +322,13 @@ impl Repair {
         let lag = u64::try_from(self.settings.purge_lag.as_millis()).unwrap_or(u64::MAX);
         let now = self.present().millis().min(self.context().clock.wall().0);
         let fence = HybridTime::from_millis(now.saturating_sub(lag));
-        let watermark = self.local_status().of(partition).ground;
+        let limits = self.local_status().of(partition).ground;
         // Do not delay the first verification with a purge.
-        let first = self.verifications.inspect(partition, |proven| proven.is_none());
-        if first || fence <= watermark.purged || fence <= watermark.fence {
+        let first = self.verifications.inspect(partition, |state| state.is_none());
+        if first || fence <= limits.purged || fence <= limits.fence {
             return Ok(None);
         }
-        let old = fence.millis().saturating_sub(watermark.purged.millis()) > lag;
+        let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
         let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition));
         Ok((old || trees.await?.tombstones > 0).then_some(fence))
     }

@@ -79,7 +79,7 @@ impl Repair {
 
     /// Returns the partitions whose repair rounds this node drives, which are those where it is the
     /// first live replica.
-    fn driven<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
+    fn driven_partitions<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
         let replication_factor = self.max_replication_factor();
         layout.partitions().iter().filter(move |partition| {
             let replica_set = ReplicaSet::of(layout, *partition);
@@ -119,8 +119,10 @@ impl Repair {
         let layout = self.coordinator.layout().ok()?;
         let clock = &self.context().clock;
         let (now, wall) = (clock.monotonic(), clock.wall().0);
-        let driven: Vec<Partition> = self.driven(&layout).collect();
-        let states = driven.iter().map(|partition| (*partition, self.redundancy(*partition, wall)));
+        let driven_partitions: Vec<Partition> = self.driven_partitions(&layout).collect();
+        let states = driven_partitions
+            .iter()
+            .map(|partition| (*partition, self.redundancy(*partition, wall)));
         let (partition, due) = self.schedule.lock().next(now, self.settings.interval, states)?;
         self.counters.rounds_in_progress.fetch_add(1, Ordering::AcqRel);
         let repair = Arc::downgrade(self);
@@ -136,7 +138,7 @@ impl Repair {
             repair.wake.notify_one();
         };
         self.context().tasks.spawn("repair round", round.boxed()).detach();
-        let rounds = u32::try_from(driven.len()).unwrap_or(u32::MAX).max(1);
+        let rounds = u32::try_from(driven_partitions.len()).unwrap_or(u32::MAX).max(1);
         let spread = (self.settings.interval / 2 / rounds).min(ROUND_SPACING_MAX);
         Some(if due == Urgency::Routine { spread } else { Duration::ZERO }.max(self.backpressure()))
     }
@@ -292,14 +294,14 @@ impl Repair {
         let others = layout.members().iter().map(|member| member.node);
         let others = others.filter(|node| *node != self.me() && self.is_up(*node));
         let requests = others.map(|peer| {
-            let ask = match command {
+            let operation = match command {
                 OperatorCommand::Tell => RepairOperation::Inventory,
                 command => RepairOperation::Control { command },
             };
             let scope = &scope;
             async move {
                 let request =
-                    self.call_with_timeout(scope, peer, ask, Bytes::new(), INVENTORY_TIMEOUT);
+                    self.call_with_timeout(scope, peer, operation, Bytes::new(), INVENTORY_TIMEOUT);
                 let report: Result<NodeReport, ReplicationError> = match request.await? {
                     (RepairReply::Inventory { report }, _) => Ok(report),
                     (other, _) => Err(unexpected(&other)),
@@ -331,12 +333,12 @@ impl Repair {
     /// Returns the errors of [`Repair::inventory`].
     pub async fn is_proven_since(&self, time: HybridTime) -> Result<bool, ReplicationError> {
         let report = self.inventory(OperatorCommand::Tell).await?;
-        let is_proven = |partition: &PartitionRedundancy| {
+        let is_verified = |partition: &PartitionRedundancy| {
             // A purge also verifies the rows up to its watermark, even if object data is lost.
             let purged = self.purged(partition.partition);
             partition.fully_proven_at.max(Some(purged)) > Some(time)
         };
-        Ok(report.partitions.iter().all(is_proven))
+        Ok(report.partitions.iter().all(is_verified))
     }
 }
 
@@ -381,7 +383,8 @@ impl Repair {
         {
             return;
         }
-        let reassignments = layout.course().shifts.iter().filter(|(_, shift)| !shift.is_over());
+        let reassignments =
+            layout.course().shifts.iter().filter(|(_, reassignment)| !reassignment.is_over());
         let moving = reassignments.map(|(partition, _)| *partition).collect();
         let moved = std::mem::replace(&mut observed.moving, moving);
         for partition in ReplicaSet::partitions_of(layout, self.me(), replication_factor) {

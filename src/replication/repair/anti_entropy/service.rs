@@ -215,16 +215,16 @@ impl Repair {
         let high = NodeId::from_bytes([0xff; 16]);
         let exchanged = self.exchanged.lock();
         let of = exchanged.range((partition, low)..=(partition, high));
-        of.map(|((_, peer), standing)| (*peer, *standing)).collect()
+        of.map(|((_, peer), quorum_status)| (*peer, *quorum_status)).collect()
     }
 
     pub(super) fn record_exchange(
         &self,
         partition: Partition,
         peer: NodeId,
-        standing: QuorumStatus,
+        quorum_status: QuorumStatus,
     ) {
-        self.exchanged.lock().insert((partition, peer), standing);
+        self.exchanged.lock().insert((partition, peer), quorum_status);
     }
 
     pub(super) fn context(&self) -> &Arc<NodeContext> {
@@ -288,8 +288,8 @@ impl Repair {
         Duration::from_millis(u64::from(self.coordinator.replica().pause_millis()))
     }
 
-    pub(super) async fn pause_for(&self, least: Duration) {
-        let pause = least.max(self.backpressure());
+    pub(super) async fn pause_for(&self, minimum: Duration) {
+        let pause = minimum.max(self.backpressure());
         if !pause.is_zero() {
             self.context().clock.sleep(pause).await;
         }
@@ -334,7 +334,7 @@ impl Repair {
             layout: scope.epoch().0,
             partition: scope.partition,
             watermark,
-            standing: self.coordinator.quorum_status(scope.partition),
+            quorum_status: self.coordinator.quorum_status(scope.partition),
             operation,
         };
         let body = encode_message(&request)

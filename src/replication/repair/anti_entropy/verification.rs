@@ -77,12 +77,12 @@ impl VerificationState {
 /// Returns a set of replicas that are in sync. Every pair in the set completed an exchange, and no
 /// replica in it has missing data.
 pub(super) fn in_sync_replicas(
-    owners: &[NodeId],
+    replicas: &[NodeId],
     complete: &BTreeSet<(NodeId, NodeId)>,
     missing: &BTreeMap<NodeId, u64>,
 ) -> BTreeSet<NodeId> {
     let mut in_sync = BTreeSet::new();
-    for &replica in owners {
+    for &replica in replicas {
         let has_all_data = missing.get(&replica) == Some(&0);
         if has_all_data && in_sync.iter().all(|&other| has_exchanged(complete, replica, other)) {
             in_sync.insert(replica);
@@ -94,12 +94,12 @@ pub(super) fn in_sync_replicas(
 /// Returns whether every pair of these replicas completed an exchange. If so, they all have the
 /// same rows, although object data may be missing.
 pub(super) fn all_pairs_exchanged(
-    owners: &[NodeId],
+    replicas: &[NodeId],
     complete: &BTreeSet<(NodeId, NodeId)>,
 ) -> bool {
-    let mut indexed = owners.iter().enumerate();
+    let mut indexed = replicas.iter().enumerate();
     indexed.all(|(index, one)| {
-        owners[..index].iter().all(|other| has_exchanged(complete, *one, *other))
+        replicas[..index].iter().all(|other| has_exchanged(complete, *one, *other))
     })
 }
 

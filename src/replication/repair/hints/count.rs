@@ -23,7 +23,7 @@ pub(super) fn count(
     let mut unsized_hints = Vec::new();
     let range = KeyRange::prefix(target.map_or(Vec::new(), |target| target.as_bytes().to_vec()));
     meta.scan(Family::Hints, &range, &mut |key, value| {
-        let Some(name) = HintKey::parse(key) else { return Visit::Next };
+        let Some(hint_key) = HintKey::parse(key) else { return Visit::Next };
         let hint = HintRow::decode(value).ok();
         let size = hint.and_then(|hint| hint.bytes);
         // A hint that cannot be decoded counts as corrupt, like a hint whose row is corrupt.
@@ -34,29 +34,30 @@ pub(super) fn count(
             oldest: intact.map(|hint| hint.since),
             damaged: u64::from(intact.is_none()),
         };
-        counted.entry(name.target).or_default().add(&stats);
+        counted.entry(hint_key.target).or_default().add(&stats);
         if size.is_none() {
-            unsized_hints.push(name);
+            unsized_hints.push(hint_key);
         }
         Visit::Next
     })?;
-    for name in unsized_hints {
-        counted.entry(name.target).or_default().bytes += read_row_size(meta, &name);
+    for hint_key in unsized_hints {
+        counted.entry(hint_key.target).or_default().bytes += read_row_size(meta, &hint_key);
     }
     Ok(counted)
 }
 
 /// Reads the size of a hinted row. This is needed for hints from earlier releases, which do not
 /// store the size.
-fn read_row_size(meta: &dyn MetaStore, name: &HintKey) -> u64 {
-    let key = name.row.stored(name.partition);
+fn read_row_size(meta: &dyn MetaStore, hint_key: &HintKey) -> u64 {
+    let key = hint_key.row.stored(hint_key.partition);
     let length = |family| {
         // An unreadable row counts as zero bytes, so that it does not abort the count.
         let value = meta.get(family, &key).ok().flatten();
         value.map_or(0, |value| value.len() as u64)
     };
-    let inline_size = if name.row.table == TableId::Objects { length(Family::Inline) } else { 0 };
-    length(name.row.table.family()) + inline_size
+    let inline_size =
+        if hint_key.row.table == TableId::Objects { length(Family::Inline) } else { 0 };
+    length(hint_key.row.table.family()) + inline_size
 }
 
 /// Returns statistics based on only the first hint of each target. They show which replicas have

@@ -58,7 +58,7 @@ static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyL
 
 /// A hint and its row, ready for delivery.
 struct HintDelivery {
-    name: HintKey,
+    hint_key: HintKey,
     hint: HintRow,
     record: Bytes,
     inline: Bytes,
@@ -154,16 +154,16 @@ impl Hints {
         let found = self.coordinator.replica().rows().scan_with(move |meta| {
             let everything = KeyRange { start: Vec::new(), end: None };
             meta.scan(Family::Hints, &everything, &mut |key, value| {
-                let (name, hint) = match (HintKey::parse(key), HintRow::decode(value)) {
-                    (Some(name), Ok(hint)) => (name, hint),
+                let (hint_key, hint) = match (HintKey::parse(key), HintRow::decode(value)) {
+                    (Some(hint_key), Ok(hint)) => (hint_key, hint),
                     _ => {
                         corrupt = Some("a stored hint is corrupt".to_owned());
                         return Visit::Next;
                     }
                 };
                 // The hints of each target are sorted by partition.
-                let target = name.target.as_bytes();
-                match name.partition.cmp(&partition) {
+                let target = hint_key.target.as_bytes();
+                match hint_key.partition.cmp(&partition) {
                     Ordering::Less => Visit::Seek([&target[..], &partition.to_be_bytes()].concat()),
                     Ordering::Greater => next_prefix(target).map_or(Visit::Stop, Visit::Seek),
                     Ordering::Equal => {
@@ -233,9 +233,9 @@ impl Hints {
         // Check first, because a pass during which the disk stops may miss some hints.
         let had_stopped = self.has_stopped();
         loop {
-            let (names, more) = self.page(target, from).await?;
-            let Some(last) = names.last().map(|(name, _)| name.key()) else { break };
-            let HintBatch { deliveries, full_at, corrupt } = self.build_batch(names).await?;
+            let (hint_page, more) = self.page(target, from).await?;
+            let Some(last) = hint_page.last().map(|(hint_key, _)| hint_key.key()) else { break };
+            let HintBatch { deliveries, full_at, corrupt } = self.build_batch(hint_page).await?;
             let up = self.coordinator.peers().liveness(target) == Liveness::Up;
             // If the target is down or is no longer a replica, its hints go to the other replicas.
             let (own, others): (Vec<_>, Vec<_>) = deliveries
@@ -277,10 +277,10 @@ impl Hints {
 
     /// Returns whether the target of a hint is still a replica of its row.
     fn is_target_a_replica(&self, delivery: &HintDelivery) -> bool {
-        let (partition, n) = (delivery.name.partition, usize::from(delivery.hint.n));
+        let (partition, n) = (delivery.hint_key.partition, usize::from(delivery.hint.n));
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| {
-            ReplicaSet::of(&layout, partition).is_owner(delivery.name.target, n)
+            ReplicaSet::of(&layout, partition).is_owner(delivery.hint_key.target, n)
         })
     }
 
@@ -292,15 +292,15 @@ impl Hints {
     ) -> Result<(Vec<(HintKey, HintRow)>, bool), ReplicationError> {
         let range = KeyRange { start: from, end: next_prefix(target.as_bytes()) };
         let page = self.coordinator.replica().rows().scan_with(move |meta| {
-            let mut names = Vec::new();
+            let mut hint_page = Vec::new();
             let mut more = false;
             meta.scan(Family::Hints, &range, &mut |key, value| {
-                if names.len() >= BATCH_ROWS {
+                if hint_page.len() >= BATCH_ROWS {
                     more = true;
                     return Visit::Stop;
                 }
                 match (HintKey::parse(key), HintRow::decode(value)) {
-                    (Some(name), Ok(hint)) => names.push((name, hint)),
+                    (Some(hint_key), Ok(hint)) => hint_page.push((hint_key, hint)),
                     _ => {
                         tracing::error!(
                             "skipped a corrupt hint; anti-entropy will repair its target replica"
@@ -309,7 +309,7 @@ impl Hints {
                 }
                 Visit::Next
             })?;
-            Ok::<_, StoreError>((names, more))
+            Ok::<_, StoreError>((hint_page, more))
         });
         Ok(page.await?)
     }
@@ -317,32 +317,32 @@ impl Hints {
     /// Reads the rows of these hints until one message is full.
     async fn build_batch(
         &self,
-        names: Vec<(HintKey, HintRow)>,
+        hint_page: Vec<(HintKey, HintRow)>,
     ) -> Result<HintBatch, ReplicationError> {
         let mut batch = HintBatch { deliveries: Vec::new(), full_at: None, corrupt: Vec::new() };
         let mut bytes = 0;
-        let count = names.len();
-        for (index, (name, hint)) in names.into_iter().enumerate() {
-            let key = name.key();
+        let count = hint_page.len();
+        for (index, (hint_key, hint)) in hint_page.into_iter().enumerate() {
+            let key = hint_key.key();
             let now = self.coordinator.site().clock.monotonic();
             if self.corrupt.lock().is_backing_off(&key, now) {
                 continue;
             }
-            let Some(contents) = self.read(&name).await? else {
-                batch.corrupt.push((name, hint));
+            let Some(contents) = self.read(&hint_key).await? else {
+                batch.corrupt.push((hint_key, hint));
                 continue;
             };
             match contents.record {
                 Some(record) => {
                     bytes += record.len() + contents.inline.len() + key.len();
                     batch.deliveries.push(HintDelivery {
-                        name,
+                        hint_key,
                         hint,
                         record,
                         inline: contents.inline,
                     });
                 }
-                None => self.delete_dangling_hint(&name).await?,
+                None => self.delete_dangling_hint(&hint_key).await?,
             }
             if bytes >= BATCH_BYTES && index + 1 < count {
                 batch.full_at = Some(key);
@@ -353,9 +353,9 @@ impl Hints {
     }
 
     /// Reads the row of a hint. If the row is corrupt, records the failure and returns `None`.
-    async fn read(&self, name: &HintKey) -> Result<Option<RowContents>, ReplicationError> {
-        let (replica, key) = (self.coordinator.replica(), name.key());
-        match replica.fetch(&name.row, name.partition, ReadDetail::RecordAndBytes).await {
+    async fn read(&self, hint_key: &HintKey) -> Result<Option<RowContents>, ReplicationError> {
+        let (replica, key) = (self.coordinator.replica(), hint_key.key());
+        match replica.fetch(&hint_key.row, hint_key.partition, ReadDetail::RecordAndBytes).await {
             Ok(contents) => {
                 self.corrupt.lock().forget(&key);
                 Ok(Some(contents))
@@ -366,7 +366,7 @@ impl Hints {
                     StoreError::Damaged { .. } | StoreError::Io { .. },
                 )),
             ) => {
-                tracing::error!(owner = %name.target, %error, "found a corrupt hinted row");
+                tracing::error!(owner = %hint_key.target, %error, "found a corrupt hinted row");
                 let now = self.coordinator.site().clock.monotonic();
                 self.corrupt.lock().record_failure(key, now);
                 Ok(None)
@@ -381,11 +381,11 @@ impl Hints {
         &self,
         corrupt: Vec<(HintKey, HintRow)>,
     ) -> Result<(), ReplicationError> {
-        for (name, hint) in corrupt {
-            if let Some(delivery) = self.covered_by_target(name, hint).await?
-                && self.retire(&delivery).await?
+        for (hint_key, hint) in corrupt {
+            if let Some(delivery) = self.covered_by_target(hint_key, hint).await?
+                && self.delete_delivered_hint(&delivery).await?
             {
-                self.corrupt.lock().forget(&delivery.name.key());
+                self.corrupt.lock().forget(&delivery.hint_key.key());
             }
         }
         Ok(())
@@ -394,35 +394,35 @@ impl Hints {
     /// Returns the corrupt local row if its target already has every write in it.
     async fn covered_by_target(
         &self,
-        name: HintKey,
+        hint_key: HintKey,
         hint: HintRow,
     ) -> Result<Option<HintDelivery>, ReplicationError> {
         let replica = self.coordinator.replica();
         // The target may have an extent's row and still need the data from this node.
-        if name.row.table == TableId::Extents {
+        if hint_key.row.table == TableId::Extents {
             return Ok(None);
         }
         // This kind of read skips the checksums. The record's version may still be intact.
-        let contents = replica.fetch(&name.row, name.partition, ReadDetail::Record).await;
+        let contents = replica.fetch(&hint_key.row, hint_key.partition, ReadDetail::Record).await;
         let Some(record) = contents.ok().and_then(|contents| contents.record) else {
             return Ok(None);
         };
-        let Epoch(layout) = self.coordinator.layout()?.epoch(name.partition);
-        let row = WireRowKey::of(&name.row);
+        let Epoch(layout) = self.coordinator.layout()?.epoch(hint_key.partition);
+        let row = WireRowKey::of(&hint_key.row);
         let request = ReplicaRequest::Read { layout, row, want: ReadDetail::RecordAndBytes };
-        let response = self.coordinator.call_replica(name.target, &request, Bytes::new()).await;
+        let response = self.coordinator.call_replica(hint_key.target, &request, Bytes::new()).await;
         let (reply, _) = response.map_err(|error| unacknowledged(error.to_string()))?;
-        let ReplicaReply::Row { record: Some(theirs) } = reply else { return Ok(None) };
-        let is_covered = replica.schema(name.row.table)?.covers(&theirs, &record);
-        Ok(is_covered.then(|| HintDelivery { name, hint, record, inline: Bytes::new() }))
+        let ReplicaReply::Row { record: Some(remote) } = reply else { return Ok(None) };
+        let is_covered = replica.schema(hint_key.row.table)?.covers(&remote, &record);
+        Ok(is_covered.then(|| HintDelivery { hint_key, hint, record, inline: Bytes::new() }))
     }
 
     /// Deletes a hint whose row has been purged or erased.
-    async fn delete_dangling_hint(&self, name: &HintKey) -> Result<(), ReplicationError> {
+    async fn delete_dangling_hint(&self, hint_key: &HintKey) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
-        batch.delete(Family::Hints, name.key());
+        batch.delete(Family::Hints, hint_key.key());
         let replica = self.coordinator.replica();
-        replica.erase_with(&name.row, name.partition, None, |_| Ok(batch)).await.map(drop)
+        replica.erase_with(&hint_key.row, hint_key.partition, None, |_| Ok(batch)).await.map(drop)
     }
 
     /// Delivers rows to their target. Returns whether all were accepted, and the next pause.
@@ -449,7 +449,9 @@ impl Hints {
         let mut all_accepted = durable.iter().filter(|durable| **durable).count() == all;
         let delivered = ready.iter().zip(durable).filter(|(_, durable)| *durable);
         // Delete the hints concurrently, so that they share syncs.
-        for deleted in join_all(delivered.map(|(delivery, _)| self.retire(delivery))).await {
+        for deleted in
+            join_all(delivered.map(|(delivery, _)| self.delete_delivered_hint(delivery))).await
+        {
             match deleted {
                 Ok(true) => {
                     DELIVERED.inc();
@@ -468,10 +470,10 @@ impl Hints {
     }
 
     async fn push_bytes(&self, target: NodeId, delivery: &HintDelivery) -> Result<(), String> {
-        if delivery.name.row.table != TableId::Extents {
+        if delivery.hint_key.row.table != TableId::Extents {
             return Ok(());
         }
-        self.push_extent(target, &delivery.name.row, &delivery.record).await
+        self.push_extent(target, &delivery.hint_key.row, &delivery.record).await
     }
 
     /// Subtracts the unreferenced rows from `missing`, a count of rows that lack their data.
@@ -498,12 +500,12 @@ impl Hints {
             return Ok((Vec::new(), PAUSE_MIN));
         }
         let layout = self.coordinator.layout()?;
-        let epoch = |delivery: &HintDelivery| layout.epoch(delivery.name.partition);
+        let epoch = |delivery: &HintDelivery| layout.epoch(delivery.hint_key.partition);
         let (mut durable, mut pause) = (Vec::with_capacity(deliveries.len()), PAUSE_MIN);
-        for some in deliveries.chunk_by(|one, other| epoch(one) == epoch(other)) {
-            let (all_accepted, requested_pause) =
-                self.send_batch(to, some, epoch(&some[0])).await?;
-            durable.extend(all_accepted);
+        for same_epoch in deliveries.chunk_by(|one, other| epoch(one) == epoch(other)) {
+            let (batch_durable, requested_pause) =
+                self.send_batch(to, same_epoch, epoch(&same_epoch[0])).await?;
+            durable.extend(batch_durable);
             pause = pause.max(requested_pause);
         }
         Ok((durable, pause))
@@ -520,7 +522,7 @@ impl Hints {
         let rows = deliveries.iter().map(|delivery| {
             inline.extend_from_slice(&delivery.inline);
             HandoffRow {
-                row: WireRowKey::of(&delivery.name.row),
+                row: WireRowKey::of(&delivery.hint_key.row),
                 n: delivery.hint.n,
                 record: delivery.record.clone(),
                 inline_length: u32::try_from(delivery.inline.len()).unwrap_or(u32::MAX),
@@ -546,10 +548,11 @@ impl Hints {
         let layout = self.coordinator.layout()?;
         let mut all = true;
         for delivery in deliveries {
-            let (partition, n) = (delivery.name.partition, usize::from(delivery.hint.n));
+            let (partition, n) = (delivery.hint_key.partition, usize::from(delivery.hint.n));
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
             let mut holding = 0;
-            for &target in plan.owners.iter().filter(|target| **target != delivery.name.target) {
+            for &target in plan.owners.iter().filter(|target| **target != delivery.hint_key.target)
+            {
                 if target == self.coordinator.site().node {
                     holding += 1;
                     continue;
@@ -561,12 +564,12 @@ impl Hints {
                 holding += usize::from(sent.is_ok_and(|(durable, _)| durable == [true]));
             }
             // Require all other replicas, because the write's original quorum size is unknown.
-            let is_other = |target: &&NodeId| **target != delivery.name.target;
+            let is_other = |target: &&NodeId| **target != delivery.hint_key.target;
             let others = plan.owners.iter().filter(is_other).count().max(1);
             probe::sometimes("an expired hint is delivered to the other replicas");
             // Continue with the remaining hints even if this one cannot be deleted.
             let is_done = |deleted: Result<bool, _>| deleted.unwrap_or_else(|_| self.has_stopped());
-            all &= holding >= others && is_done(self.retire(&delivery).await);
+            all &= holding >= others && is_done(self.delete_delivered_hint(&delivery).await);
         }
         Ok(all)
     }
@@ -578,19 +581,22 @@ impl Hints {
 
     /// Deletes a delivered hint, and also its row if this node has no other reason to store it.
     /// Does nothing if the row has changed since it was read.
-    async fn retire(&self, delivery: &HintDelivery) -> Result<bool, ReplicationError> {
+    async fn delete_delivered_hint(
+        &self,
+        delivery: &HintDelivery,
+    ) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
-        let replica_set = ReplicaSet::of(&layout, delivery.name.partition);
+        let replica_set = ReplicaSet::of(&layout, delivery.hint_key.partition);
         let replicas = replica_set.owners(usize::from(delivery.hint.n));
         // Include former replicas, whose hints still need the row for their successors.
         let targets = self.figures().into_keys().chain(replicas.iter().copied());
         let others: Vec<NodeId> =
-            targets.filter(|target| *target != delivery.name.target).collect();
+            targets.filter(|target| *target != delivery.hint_key.target).collect();
         let non_owned = NonOwnedRow { hint_targets: &others, epoch: replica_set.epoch() };
         let is_non_owned = !replicas.contains(&self.coordinator.site().node);
         let replica = self.coordinator.replica();
         let digest = digest_of(&delivery.record);
-        replica.retire_hint(&delivery.name, digest, is_non_owned.then_some(non_owned)).await
+        replica.retire_hint(&delivery.hint_key, digest, is_non_owned.then_some(non_owned)).await
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct AcceptorRow {
     #[serde(rename = "p")]
     pub(super) promised: Ballot,
     #[serde(rename = "t")]
-    pub(super) trail: AcceptHistory,
+    pub(super) history: AcceptHistory,
     /// The last record known to be decided, if it differs from the accepted record. It is empty if
     /// no record was decided. Only fully replicated tables use this field.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ pub(crate) struct VoteOutcome {
 struct LockedVote<'a> {
     vote_request: &'a VoteRequest<'a>,
     schema: &'a dyn Schema,
-    ground: PartitionVoteState,
+    vote_state: PartitionVoteState,
     /// The stored key of the row. `votes` is the key of its acceptor state.
     key: &'a Bytes,
     votes: &'a Bytes,
@@ -132,14 +132,14 @@ impl Replica {
         let proposed = match vote_request.ask {
             PaxosRequest::Prepare { .. } => None,
             PaxosRequest::Accept { record, .. } => {
-                let facts = schema.facts(record)?;
-                check_inline(facts.inline, vote_request.inline)?;
-                Some(facts)
+                let info = schema.record_info(record)?;
+                check_inline(info.inline, vote_request.inline)?;
+                Some(info)
             }
         };
         let voter_state = self.electorates();
         if let Some(requested) = vote_request.electorate {
-            voter_state.trusted(&*self.site.clock).await?;
+            voter_state.trusted(&*self.context.clock).await?;
             voter_state.follow(requested).await?;
         }
         let key = vote_request.row.stored(vote_request.partition);
@@ -151,11 +151,12 @@ impl Replica {
         }
         let mut never_accepted = false;
         let cast = self.rows.update(vote_request.row.table.family(), key.clone(), |value| {
-            let ground = self.standings().ground(vote_request.row.table, vote_request.partition);
+            let vote_state =
+                self.standings().vote_state(vote_request.row.table, vote_request.partition);
             let locked = LockedVote {
                 vote_request: &vote_request,
                 schema: &*schema,
-                ground,
+                vote_state,
                 key: &key,
                 votes: &votes,
                 proposed: proposed.as_ref(),
@@ -165,13 +166,13 @@ impl Replica {
         });
         match (cast.await, proposed) {
             // No part of the batch is on disk, and no part ever will be.
-            (Err(StoreError::Full { path }), Some(facts)) => {
+            (Err(StoreError::Full { path }), Some(info)) => {
                 let past =
                     if never_accepted { PriorAcceptance::Never } else { PriorAcceptance::Perhaps };
-                let of = RejectedRequest::Accept { ballot: facts.ballot, past };
-                let refusal = AcceptorRejection { of, why: RejectionReason::Abstains };
+                let of = RejectedRequest::Accept { ballot: info.ballot, past };
+                let rejection = AcceptorRejection { of, why: RejectionReason::Abstains };
                 let objection = Some(Objection::Full(path.display().to_string()));
-                let answer = PaxosResponse::Refused { refusal, objection };
+                let answer = PaxosResponse::Refused { refusal: rejection, objection };
                 Ok(VoteOutcome {
                     answer,
                     inline: Bytes::new(),
@@ -206,13 +207,16 @@ impl Replica {
         let stored = self.rows.newest(Family::Votes, locked.votes)?;
         let mut acceptor = self.acceptor(locked, stored.as_ref())?;
         let before = acceptor.accepted().map(|held| held.ballot);
-        if let Some(refusal) = self.reject_stale_epoch(locked, before) {
-            return Ok(unchanged(PaxosResponse::Refused { refusal, objection: None }, before));
+        if let Some(rejection) = self.reject_stale_epoch(locked, before) {
+            return Ok(unchanged(
+                PaxosResponse::Refused { refusal: rejection, objection: None },
+                before,
+            ));
         }
         let request = request(locked)?;
-        let electorate = vote_request.electorate.unwrap_or(locked.ground.electorate);
-        if let Some(facts) = proposed.filter(|facts| before != Some(facts.ballot)) {
-            let declined = acceptor.decline(&ProductionRules, &locked.ground, &request);
+        let electorate = vote_request.electorate.unwrap_or(locked.vote_state.electorate);
+        if let Some(info) = proposed.filter(|info| before != Some(info.ballot)) {
+            let declined = acceptor.decline(&ProductionRules, &locked.vote_state, &request);
             *never_accepted = matches!(
                 &declined,
                 AcceptorResponse::Refused(AcceptorRejection {
@@ -221,13 +225,13 @@ impl Replica {
                 })
             );
             let verdict = self.check_commit_queue(vote_request.purpose).and_then(|()| {
-                self.run_guards(&locked.write(), facts, Some(facts.stamp), locked.row)
+                self.run_guards(&locked.write(), info, Some(info.stamp), locked.row)
             });
             match verdict {
                 Ok(Verdict::Take | Verdict::TakeAbove(_)) => {}
                 Ok(Verdict::Outlived) => {
                     probe::sometimes("an accept does not resurrect a purged row");
-                    let answer = PaxosResponse::Accepted { ballot: facts.ballot, next: None };
+                    let answer = PaxosResponse::Accepted { ballot: info.ballot, next: None };
                     return Ok(unchanged(answer, before));
                 }
                 Err(objection) => {
@@ -238,7 +242,7 @@ impl Replica {
         }
         let (answer, changed) = match acceptor.handle(
             &ProductionRules,
-            &locked.ground,
+            &locked.vote_state,
             AcceptorRequest { electorate, request },
         ) {
             Effect::Answer(answer) => (answer, false),
@@ -249,10 +253,10 @@ impl Replica {
         let is_full_copy = vote_request.row.table.is_full_copy();
         let stored_decision = stored_decision(stored.as_ref().filter(|_| is_full_copy))?;
         let mut last_decided = stored_decision.clone();
-        if let Some(facts) = proposed.filter(|facts| held_ballot == Some(facts.ballot)) {
-            (batch, stored_record) = self.store_accepted(locked, facts, before)?;
+        if let Some(info) = proposed.filter(|info| held_ballot == Some(info.ballot)) {
+            (batch, stored_record) = self.store_accepted(locked, info, before)?;
             last_decided =
-                self.decision_to_retain(vote_request, facts, locked.held(), last_decided)?;
+                self.decision_to_retain(vote_request, info, locked.held(), last_decided)?;
         }
         // A response that changes nothing may depend on state that is not durable yet. Rewriting
         // the acceptor state makes the response wait for the sync. A rejection needs this if it
@@ -289,16 +293,16 @@ impl Replica {
     fn store_accepted(
         &self,
         locked: &LockedVote<'_>,
-        facts: &RecordInfo,
+        info: &RecordInfo,
         before: Option<Ballot>,
     ) -> Result<(Batch, Option<Bytes>), ReplicationError> {
         let write = locked.write();
-        let is_readable = |held| locked.schema.facts(held).is_ok();
-        let merged = if before == Some(facts.ballot) && locked.held().is_none_or(is_readable) {
+        let is_readable = |held| locked.schema.record_info(held).is_ok();
+        let merged = if before == Some(info.ballot) && locked.held().is_none_or(is_readable) {
             locked.schema.merge(locked.held(), write.record)?.merged
         } else {
-            let bytes = facts.inline.map_or(InlineSource::Deleted, InlineSource::Incoming);
-            MergeEffect::Changed { record: write.record.clone(), bytes, presence: facts.presence }
+            let bytes = info.inline.map_or(InlineSource::Deleted, InlineSource::Incoming);
+            MergeEffect::Changed { record: write.record.clone(), bytes, presence: info.presence }
         };
         let prepared = self.prepare_change(&write, locked.key, locked.row, write.record, merged)?;
         let held = || locked.held().map(Bytes::copy_from_slice);
@@ -344,15 +348,15 @@ impl Replica {
     ) -> Result<Acceptor<Value>, ReplicationError> {
         let held = locked.held().map(|record| self.held(locked, record)).transpose()?;
         let votes = votes.map(|votes| decode_format::<AcceptorRow>(votes)).transpose()?;
-        let (promised, trail) = votes.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
-            (votes.promised, votes.trail)
+        let (promised, history) = votes.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
+            (votes.promised, votes.history)
         });
         let is_replay = locked.vote_request.purpose.begun().is_none();
         let promised = match is_replay && is_planted(Mutation::ReplayIgnoresPromise) {
             true => Ballot::NONE,
             false => promised,
         };
-        Ok(Acceptor::from_parts(promised, held, trail))
+        Ok(Acceptor::from_parts(promised, held, history))
     }
 
     fn held(
@@ -367,11 +371,11 @@ impl Replica {
                 Err(error) => return self.recover_corrupt(locked, record, error),
             };
         if matches!(vote_request.ask, PaxosRequest::Prepare { .. })
-            && let Some(facts) = locked.schema.facts(record)?.inline
+            && let Some(info) = locked.schema.record_info(record)?.inline
             && let Some(value) = &mut held.cell.content
         {
             value.inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
-            if let Err(error) = check_inline(Some(facts), &value.inline) {
+            if let Err(error) = check_inline(Some(info), &value.inline) {
                 // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
                 self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
                 return Err(error);
@@ -475,8 +479,9 @@ fn request(locked: &LockedVote<'_>) -> Result<Request<Value>, ReplicationError> 
             Request::Prepare { ballot: *ballot, inquiry: inquiry.clone() }
         }
         PaxosRequest::Accept { record, .. } => {
-            let facts = locked.proposed.cloned().map_or_else(|| locked.schema.facts(record), Ok)?;
-            let Accepted { ballot, cell } = accepted_from_info(facts, record.clone(), Bytes::new());
+            let info =
+                locked.proposed.cloned().map_or_else(|| locked.schema.record_info(record), Ok)?;
+            let Accepted { ballot, cell } = accepted_from_info(info, record.clone(), Bytes::new());
             Request::Accept { ballot, cell }
         }
     })
@@ -503,8 +508,8 @@ fn encode_answer(
         AcceptorResponse::Accepted { ballot } => {
             (PaxosResponse::Accepted { ballot, next: None }, empty)
         }
-        AcceptorResponse::Refused(refusal) => {
-            (PaxosResponse::Refused { refusal, objection }, empty)
+        AcceptorResponse::Refused(rejection) => {
+            (PaxosResponse::Refused { refusal: rejection, objection }, empty)
         }
     }
 }
@@ -534,10 +539,10 @@ pub(super) fn store_votes(
     last_decided: Option<Bytes>,
     before: Option<&Bytes>,
 ) -> Result<(), ReplicationError> {
-    let (promised, accepted, trail) = acceptor.into_parts();
+    let (promised, accepted, history) = acceptor.into_parts();
     let is_implied_by_row = accepted.is_some_and(|accepted| accepted.ballot == promised);
-    if !is_implied_by_row || trail != AcceptHistory::default() || last_decided.is_some() {
-        put_votes(batch, key, &AcceptorRow { promised, trail, last_decided })?;
+    if !is_implied_by_row || history != AcceptHistory::default() || last_decided.is_some() {
+        put_votes(batch, key, &AcceptorRow { promised, history, last_decided })?;
     } else if before.is_some() || batch.is_empty() {
         batch.delete(Family::Votes, key.clone());
     }

@@ -108,11 +108,11 @@ pub(super) fn announces_decision(write: &RowWrite<'_>) -> bool {
 
 impl Replica {
     /// Returns the last decided record to store next to a vote, when the record described by
-    /// `facts` replaces `local`.
+    /// `info` replaces `local`.
     pub(super) fn decision_to_retain(
         &self,
         vote_request: &VoteRequest<'_>,
-        facts: &RecordInfo,
+        info: &RecordInfo,
         local: Option<&[u8]>,
         recorded: Option<Bytes>,
     ) -> Result<Option<Bytes>, ReplicationError> {
@@ -124,9 +124,10 @@ impl Replica {
             return Ok(None);
         }
         let schema = self.schema(vote_request.row.table)?;
-        let origin = local.map(|local| schema.facts(local)).transpose()?.map(|local| local.origin);
+        let origin =
+            local.map(|local| schema.record_info(local)).transpose()?.map(|local| local.origin);
         // A round that only rewrites the current value decides nothing new.
-        if origin == Some(facts.origin) {
+        if origin == Some(info.origin) {
             return Ok(recorded);
         }
         Ok(recorded.or_else(|| Some(local.map_or_else(Bytes::new, Bytes::copy_from_slice))))
@@ -141,7 +142,7 @@ impl Replica {
         record: &Bytes,
     ) -> Result<(), ReplicationError> {
         let schema = self.schema(row.table)?;
-        let ballot = schema.facts(record)?.ballot;
+        let ballot = schema.record_info(record)?.ballot;
         let key = row.stored(partition);
         let votes = votes_key(row.table, &key);
         self.rows.fetch(Family::Votes, &votes).await?;
@@ -157,8 +158,9 @@ impl Replica {
                     .clone()
                     .or_else(local)
                     .filter(|last_decided| !last_decided.is_empty());
-                let last_decided =
-                    last_decided.map(|last_decided| schema.facts(&last_decided)).transpose()?;
+                let last_decided = last_decided
+                    .map(|last_decided| schema.record_info(&last_decided))
+                    .transpose()?;
                 if last_decided.is_none_or(|last_decided| last_decided.ballot < ballot) {
                     let last_decided = Some(record.clone());
                     put_votes(&mut batch, &votes, &AcceptorRow { last_decided, ..stored })?;

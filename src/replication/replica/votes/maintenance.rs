@@ -46,10 +46,11 @@ impl Replica {
         let held = decode_accepted(&**self.schema(table)?, record, Bytes::new())?;
         let before =
             stored.as_ref().map(|stored| decode_format::<AcceptorRow>(stored)).transpose()?;
-        let (promised, trail) = before.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
-            (votes.promised, votes.trail)
-        });
-        let mut acceptor = Acceptor::from_parts(promised, Some(held), trail);
+        let (promised, history) = before
+            .map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
+                (votes.promised, votes.history)
+            });
+        let mut acceptor = Acceptor::from_parts(promised, Some(held), history);
         acceptor.lose();
         if acceptor.promised().time <= purged {
             if stored.is_some() {
@@ -71,7 +72,7 @@ impl Replica {
         let votes = self.rows.newest(Family::Votes, &votes_key(row.table, key))?;
         let votes = votes.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
         let schema = self.schema(row.table)?;
-        let held = held.map(|held| schema.facts(held)).transpose()?;
+        let held = held.map(|held| schema.record_info(held)).transpose()?;
         let decided = held.filter(|held| held.lineage.is_some()).map(|held| held.ballot.era);
         Ok(decided.max(votes.map(|votes| votes.promised.era)))
     }

@@ -101,7 +101,7 @@ impl Replica {
             let stored = [&prefix[..], &key[..]].concat().into();
             let local = self.rows.fetch(table.family(), &stored).await?;
             let accepted = local.map(|local| {
-                self.schema(table)?.facts(record_in(&local)).map_err(ReplicationError::from)
+                self.schema(table)?.record_info(record_in(&local)).map_err(ReplicationError::from)
             });
             let accepted = accepted.transpose()?.map(|facts| facts.ballot);
             if Some(promised) > accepted {
@@ -132,11 +132,11 @@ impl Replica {
             let stored = stored.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
             let local = value.map(record_in);
             let accepted =
-                local.map(|local| schema.facts(local)).transpose()?.map(|local| local.ballot);
+                local.map(|local| schema.record_info(local)).transpose()?.map(|local| local.ballot);
             let promised = stored.as_ref().map_or(Ballot::NONE, |votes| votes.promised);
             let own = Vote { accepted, promised: promised.max(accepted.unwrap_or(Ballot::NONE)) };
-            let theirs = Vote { accepted: promise.accepted, promised: promise.promised };
-            if !own.agrees(theirs) {
+            let remote = Vote { accepted: promise.accepted, promised: promise.promised };
+            if !own.agrees(remote) {
                 if let (Some(value), Some(local)) = (value, local) {
                     let tombstone = schema.emptied(local)?;
                     let n = RowFlags::of(value).n;
@@ -145,12 +145,12 @@ impl Replica {
                 return Ok(RowUpdate { batch, outcome: false });
             }
             if promise.promised > own.promised {
-                let (trail, known) =
-                    stored.map(|votes| (votes.trail, votes.last_decided)).unwrap_or_default();
+                let (history, last_decided) =
+                    stored.map(|votes| (votes.history, votes.last_decided)).unwrap_or_default();
                 put_votes(
                     &mut batch,
                     &votes,
-                    &AcceptorRow { promised: promise.promised, trail, last_decided: known },
+                    &AcceptorRow { promised: promise.promised, history, last_decided },
                 )?;
             }
             Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })

@@ -33,7 +33,7 @@ impl Value {
         record: Bytes,
         inline: Bytes,
     ) -> Result<Self, FormatError> {
-        let is_tombstone = schema.facts(&record)?.presence == Presence::Deleted;
+        let is_tombstone = schema.record_info(&record)?.presence == Presence::Deleted;
         Ok(Self { record, inline, is_tombstone, origin: None })
     }
 
@@ -55,19 +55,19 @@ pub(crate) fn decode_accepted(
     record: Bytes,
     inline: Bytes,
 ) -> Result<Accepted<Value>, FormatError> {
-    Ok(accepted_from_info(schema.facts(&record)?, record, inline))
+    Ok(accepted_from_info(schema.record_info(&record)?, record, inline))
 }
 
 /// Converts like [`decode_accepted`], for a record whose properties are already decoded.
 pub(crate) fn accepted_from_info(
-    facts: RecordInfo,
+    info: RecordInfo,
     record: Bytes,
     inline: Bytes,
 ) -> Accepted<Value> {
-    let is_tombstone = facts.presence == Presence::Deleted;
-    let content = Value { record, inline, is_tombstone, origin: Some(facts.origin) };
+    let is_tombstone = info.presence == Presence::Deleted;
+    let content = Value { record, inline, is_tombstone, origin: Some(info.origin) };
     // A record from before the bucket became strong has no lineage, because no Paxos operation
     // produced it.
-    let lineage = facts.lineage.unwrap_or(Lineage::EMPTY);
-    Accepted { ballot: facts.ballot, cell: RegisterValue { content: Some(content), lineage } }
+    let lineage = info.lineage.unwrap_or(Lineage::EMPTY);
+    Accepted { ballot: info.ballot, cell: RegisterValue { content: Some(content), lineage } }
 }

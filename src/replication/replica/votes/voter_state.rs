@@ -126,11 +126,11 @@ impl VoterState {
         clock: &dyn Clock,
     ) -> Result<(), ReplicationError> {
         // Register before checking the flag, so that a notification in between is not lost.
-        let trust_signal = self.trust_signal.notified();
+        let notified = self.trust_signal.notified();
         if self.trusted.load(Ordering::SeqCst) {
             return Ok(());
         }
-        match timeout_at(clock, deadline_in(clock, TRUST_TIMEOUT), trust_signal).await {
+        match timeout_at(clock, deadline_in(clock, TRUST_TIMEOUT), notified).await {
             Some(()) => Ok(()),
             None => {
                 let reason = "this node is waiting for most members to confirm that its data \

@@ -33,7 +33,7 @@ impl CapacityLimit {
         let Some(CapacityUse { held, most: capacity }) = *self.0.lock() else { return Ok(()) };
         let capacity = match source {
             WriteSource::Client => capacity,
-            WriteSource::Peers => capacity.saturating_add(capacity / REPAIR_OVERSHOOT_DIVISOR),
+            WriteSource::Repair => capacity.saturating_add(capacity / REPAIR_OVERSHOOT_DIVISOR),
         };
         match held < capacity {
             true => Ok(()),
@@ -134,7 +134,7 @@ mod tests {
     fn clients_are_rejected_at_capacity_and_repair_a_sixteenth_above() {
         let limit = CapacityLimit(Mutex::new(Some(CapacityUse { held: 1_599, most: 1_600 })));
         let passes =
-            || [WriteSource::Client, WriteSource::Peers].map(|source| limit.check(source).is_ok());
+            || [WriteSource::Client, WriteSource::Repair].map(|source| limit.check(source).is_ok());
 
         assert_eq!(passes(), [true, true]);
         limit.add(1);

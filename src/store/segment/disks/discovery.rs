@@ -64,16 +64,16 @@ pub(super) struct Discovery {
 
 /// Examines every configured directory, initializes new disks and updates the roster. Blocks.
 pub(super) fn discover(
-    parts: &DisksDependencies,
+    dependencies: &DisksDependencies,
     mut roster: Roster,
 ) -> Result<Discovery, StoreError> {
     let mut changes = Batch::new();
     // If the roster is empty after this start, no later step would clear this flag.
     changes.delete(Family::Local, UNFLAGGED_KEY);
-    let home = home(parts, roster.remove(&parts.home_id), &mut changes)?;
+    let home = home(dependencies, roster.remove(&dependencies.home_id), &mut changes)?;
     let (mut disks, mut others) = (vec![home], BTreeMap::new());
-    for name in parts.folders.others() {
-        match examine(parts, name, &roster) {
+    for name in dependencies.folders.others() {
+        match examine(dependencies, name, &roster) {
             DirectoryContents::Known(id, directory) => {
                 if let Some(duplicate) = disks.iter().find(|disk| disk.id == id) {
                     return Err(duplicate_disk_error(&duplicate.entry.directory, name));
@@ -87,14 +87,14 @@ pub(super) fn discover(
         }
     }
     roster.retain(|id, _| disks.iter().all(|disk| disk.id != *id));
-    disks.extend(missing_disks(parts, roster, &mut others, &mut changes));
+    disks.extend(missing_disks(dependencies, roster, &mut others, &mut changes));
     let is_missing = |disk: &&DiscoveredDisk| disk.found.is_err() && disk.entry.role == Role::InUse;
     let missing = disks.iter().find(is_missing).map(|disk| disk.entry.directory.clone());
     let mut unused = BTreeMap::new();
     for (name, found) in others {
         let initialized = match (found, &missing) {
             (DirectoryContents::Blank(directory), None) => {
-                initialize_disk(parts, &name, directory, &mut changes)
+                initialize_disk(dependencies, &name, directory, &mut changes)
                     .map_err(|error| error.to_string())
             }
             (DirectoryContents::Unusable(reason), _) => Err(reason),
@@ -108,21 +108,21 @@ pub(super) fn discover(
             Err(reason) => drop(unused.insert(name, reason)),
         }
     }
-    parts.meta.write(&[changes], Durability::Synced)?;
+    dependencies.meta.write(&[changes], Durability::Synced)?;
     Ok(Discovery { disks, unused })
 }
 
 /// Returns the disk of the data directory, which is never missing.
 fn home(
-    parts: &DisksDependencies,
+    dependencies: &DisksDependencies,
     known: Option<Entry>,
     changes: &mut Batch,
 ) -> Result<DiscoveredDisk, StoreError> {
-    let (id, directories) = (parts.home_id, &parts.folders);
+    let (id, directories) = (dependencies.home_id, &dependencies.folders);
     let mut role = known.map_or(Role::InUse, |entry| entry.role);
     if role == Role::Retired {
         // A crash may have interrupted the retirement before the segments were removed.
-        remove_segments(&*parts.home)?;
+        remove_segments(&*dependencies.home)?;
     }
     let is_only_disk = directories.others().next().is_none();
     if is_only_disk || (role == Role::Retired && !directories.accepts_extents(&directories.home)) {
@@ -130,13 +130,13 @@ fn home(
         roster::remove(id, changes);
     }
     let entry = Entry { directory: directories.home.clone(), role };
-    Ok(DiscoveredDisk { id, entry, found: Ok(Arc::clone(&parts.home)) })
+    Ok(DiscoveredDisk { id, entry, found: Ok(Arc::clone(&dependencies.home)) })
 }
 
 /// Returns the disks that were not found in any directory, and removes their last known directories
 /// from `others`.
 fn missing_disks(
-    parts: &DisksDependencies,
+    dependencies: &DisksDependencies,
     roster: Roster,
     others: &mut BTreeMap<String, DirectoryContents>,
     changes: &mut Batch,
@@ -153,7 +153,7 @@ fn missing_disks(
                 roster::remove(id, changes);
                 continue;
             }
-            None if parts.folders.accepts_extents(&entry.directory) => {
+            None if dependencies.folders.accepts_extents(&entry.directory) => {
                 "the directory now holds a different disk".to_owned()
             }
             None => "the disk was not found in any directory of node.disks".to_owned(),
@@ -172,19 +172,25 @@ fn duplicate_disk_error(one: &str, other: &str) -> StoreError {
 }
 
 /// Determines the contents of the directory `name` without writing to it. Blocks.
-pub(super) fn examine(parts: &DisksDependencies, name: &str, roster: &Roster) -> DirectoryContents {
-    let examined = parts.mounts.open(name).and_then(|directory| {
+pub(super) fn examine(
+    dependencies: &DisksDependencies,
+    name: &str,
+    roster: &Roster,
+) -> DirectoryContents {
+    let examined = dependencies.mounts.open(name).and_then(|directory| {
         let files = directory.list()?;
         let is_labelled = files.iter().any(|file| file == LABEL_FILE);
         let label = is_labelled.then(|| read_label(&*directory)).transpose()?;
         let is_bookkeeping_file =
             |file: &&String| [LABEL_FILE, LABEL_TEMP_FILE, PROBE_FILE].contains(&file.as_str());
         Ok(match (label, files.iter().find(|file| !is_bookkeeping_file(file))) {
-            (Some(label), _) if label.data_folder != parts.home_id => DirectoryContents::Unusable(
-                "the directory holds a disk of another node, or of a data directory that has \
+            (Some(label), _) if label.data_folder != dependencies.home_id => {
+                DirectoryContents::Unusable(
+                    "the directory holds a disk of another node, or of a data directory that has \
                  since been emptied"
-                    .into(),
-            ),
+                        .into(),
+                )
+            }
             (Some(label), _) if roster.contains_key(&label.disk) => {
                 DirectoryContents::Known(label.disk, directory)
             }
@@ -219,13 +225,13 @@ fn corruption_error(reason: &dyn std::fmt::Display) -> StoreError {
 /// Initializes a directory without segments as a new disk. The disk joins the roster when `changes`
 /// is written, and until then the directory still counts as empty. Blocks.
 pub(super) fn initialize_disk(
-    parts: &DisksDependencies,
+    dependencies: &DisksDependencies,
     name: &str,
     directory: Arc<dyn Disk>,
     changes: &mut Batch,
 ) -> Result<DiscoveredDisk, StoreError> {
-    let id = DiskId::from_bytes(parts.entropy.next_id());
-    let label = Label { format: FORMAT, disk: id, data_folder: parts.home_id };
+    let id = DiskId::from_bytes(dependencies.entropy.next_id());
+    let label = Label { format: FORMAT, disk: id, data_folder: dependencies.home_id };
     let json = serde_json::to_vec_pretty(&label).map_err(|error| corruption_error(&error))?;
     let file = directory.open(LABEL_TEMP_FILE, Create::IfMissing)?;
     file.truncate(0)?;

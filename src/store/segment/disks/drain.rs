@@ -71,7 +71,7 @@ impl Disks {
     #[must_use]
     pub fn to_probe(&self) -> Vec<DiskId> {
         let disks = self.online_logs().into_iter().map(|log| log.disk());
-        disks.filter(|disk| *disk != self.inner.parts.home_id).collect()
+        disks.filter(|disk| *disk != self.inner.dependencies.home_id).collect()
     }
 
     /// Returns a signal that is notified when a write fails with an I/O error, so that the disks
@@ -243,7 +243,7 @@ impl Disks {
                 (slot.entry.directory.clone().into(), "the disk was released".to_owned());
             log.inner.stop(&StoreError::Stopped { path, reason });
         }
-        if let DiskTopology::Several(shared_index) = &self.inner.topology {
+        if let DiskTopology::Multiple(shared_index) = &self.inner.topology {
             shared_index.detach(slot.id);
         }
     }

@@ -111,7 +111,7 @@ pub struct Disks {
 }
 
 struct Inner {
-    parts: Arc<DisksDependencies>,
+    dependencies: Arc<DisksDependencies>,
     log_group: LogGroup,
     topology: DiskTopology,
     slots: RwLock<Vec<Slot>>,
@@ -135,9 +135,9 @@ struct Inner {
 /// The method for finding the disk that stores an extent.
 enum DiskTopology {
     /// The node has only ever had this one log.
-    One(SegmentLog),
+    Single(SegmentLog),
     /// The shared index records the disk of each extent.
-    Several(Arc<SharedIndex>),
+    Multiple(Arc<SharedIndex>),
 }
 
 impl Disks {
@@ -147,34 +147,35 @@ impl Disks {
     /// # Errors
     /// Returns an error if the data directory or the metadata store fails, or if two directories
     /// hold the same disk.
-    pub async fn open(parts: DisksDependencies) -> Result<Self, StoreError> {
-        let parts = Arc::new(parts);
-        let roster = roster::read(&*parts.meta)?;
-        if roster.is_empty() && parts.folders.others().next().is_none() {
-            return Self::open_single(parts).await;
+    pub async fn open(dependencies: DisksDependencies) -> Result<Self, StoreError> {
+        let dependencies = Arc::new(dependencies);
+        let roster = roster::read(&*dependencies.meta)?;
+        if roster.is_empty() && dependencies.folders.others().next().is_none() {
+            return Self::open_single(dependencies).await;
         }
-        let dependencies = Arc::clone(&parts);
-        let survey = blocking(&parts.tasks, move || discovery::discover(&dependencies, roster));
-        let Discovery { disks, unused } = survey.await.unwrap_or(Err(StoreError::Stopping))?;
-        let shared_index = Arc::new(SharedIndex::new(Arc::clone(&parts.meta)));
-        let logs = parts.folders.others().count() + 1;
+        let shared = Arc::clone(&dependencies);
+        let discovered =
+            blocking(&dependencies.tasks, move || discovery::discover(&shared, roster));
+        let Discovery { disks, unused } = discovered.await.unwrap_or(Err(StoreError::Stopping))?;
+        let shared_index = Arc::new(SharedIndex::new(Arc::clone(&dependencies.meta)));
+        let logs = dependencies.folders.others().count() + 1;
         let log_group =
             LogGroup { shared_index: Some(Arc::clone(&shared_index)), logs, ..LogGroup::single() };
         let mut slots = Vec::new();
         for disk in disks {
-            slots.push(parts.open_slot(disk, &log_group).await?);
+            slots.push(dependencies.open_slot(disk, &log_group).await?);
         }
         for (directory, reason) in &unused {
             tracing::error!(directory, reason, "skipped a directory listed in node.disks");
         }
-        let segment = (parts.segment_size)(parts.home.space()?.total).0;
-        let reserve = Reserve { segment, metadata: parts.meta.working_room() };
-        let files = Arc::new(SegmentFiles::new(Arc::clone(&parts.home), logs));
+        let segment = (dependencies.segment_size)(dependencies.home.space()?.total).0;
+        let reserve = Reserve { segment, metadata: dependencies.meta.working_room() };
+        let files = Arc::new(SegmentFiles::new(Arc::clone(&dependencies.home), logs));
         let metadata_headroom = Arc::new(Headroom::open(files, reserve)?);
         let disks = Self::assemble(
-            parts,
+            dependencies,
             log_group,
-            DiskTopology::Several(shared_index),
+            DiskTopology::Multiple(shared_index),
             slots,
             metadata_headroom,
         );
@@ -183,24 +184,32 @@ impl Disks {
         Ok(disks)
     }
 
-    async fn open_single(parts: Arc<DisksDependencies>) -> Result<Self, StoreError> {
+    async fn open_single(dependencies: Arc<DisksDependencies>) -> Result<Self, StoreError> {
         let log_group = LogGroup::single();
-        let log = parts.open_log(parts.home_id, Arc::clone(&parts.home), &log_group).await?;
-        let entry = Entry { directory: parts.folders.home.clone(), role: Role::InUse };
-        let slot = Slot { log: Some(log.clone()), ..Slot::closed(parts.home_id, entry) };
+        let log = dependencies
+            .open_log(dependencies.home_id, Arc::clone(&dependencies.home), &log_group)
+            .await?;
+        let entry = Entry { directory: dependencies.folders.home.clone(), role: Role::InUse };
+        let slot = Slot { log: Some(log.clone()), ..Slot::closed(dependencies.home_id, entry) };
         let metadata_headroom = Arc::clone(&log.inner.headroom);
-        Ok(Self::assemble(parts, log_group, DiskTopology::One(log), vec![slot], metadata_headroom))
+        Ok(Self::assemble(
+            dependencies,
+            log_group,
+            DiskTopology::Single(log),
+            vec![slot],
+            metadata_headroom,
+        ))
     }
 
     fn assemble(
-        parts: Arc<DisksDependencies>,
+        dependencies: Arc<DisksDependencies>,
         log_group: LogGroup,
         topology: DiskTopology,
         slots: Vec<Slot>,
         metadata_headroom: Arc<Headroom>,
     ) -> Self {
         let inner = Inner {
-            parts,
+            dependencies,
             log_group,
             topology,
             slots: RwLock::new(slots),
@@ -219,14 +228,14 @@ impl Disks {
     /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), source: WriteSource::Peers }
+        Self { inner: Arc::clone(&self.inner), source: WriteSource::Repair }
     }
 
     /// Returns whether the node has disks besides the data directory. Only then can a disk go
     /// offline.
     #[must_use]
     pub fn are_several(&self) -> bool {
-        matches!(self.inner.topology, DiskTopology::Several(_))
+        matches!(self.inner.topology, DiskTopology::Multiple(_))
     }
 
     /// Returns the logs of the online disks that are not retiring, for compaction. Do not retain
@@ -243,8 +252,8 @@ impl Disks {
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
         match &self.inner.topology {
-            DiskTopology::One(log) => log.stopped(),
-            DiskTopology::Several(_) => {
+            DiskTopology::Single(log) => log.stopped(),
+            DiskTopology::Multiple(_) => {
                 self.writable_logs().is_empty().then(|| self.no_usable_disk_error())
             }
         }
@@ -278,7 +287,7 @@ impl Disks {
     /// # Errors
     /// Returns an error if the node has one disk and the system call fails.
     pub fn space(&self) -> Result<DiskSpace, StoreError> {
-        if let DiskTopology::One(log) = &self.inner.topology {
+        if let DiskTopology::Single(log) = &self.inner.topology {
             return log.inner.files.disk().space();
         }
         let mut all = DiskSpace { free: 0, total: 0 };
@@ -293,8 +302,8 @@ impl Disks {
     /// Returns the logs of the online disks.
     fn online_logs(&self) -> Vec<SegmentLog> {
         match &self.inner.topology {
-            DiskTopology::One(log) => vec![log.clone()],
-            DiskTopology::Several(_) => {
+            DiskTopology::Single(log) => vec![log.clone()],
+            DiskTopology::Multiple(_) => {
                 self.inner.slots.read().iter().filter_map(Slot::online_log).cloned().collect()
             }
         }
@@ -302,7 +311,7 @@ impl Disks {
 
     /// Returns the logs that accept new extents.
     fn writable_logs(&self) -> Vec<SegmentLog> {
-        let (slots, directories) = (self.inner.slots.read(), &self.inner.parts.folders);
+        let (slots, directories) = (self.inner.slots.read(), &self.inner.dependencies.folders);
         let is_writable = |slot: &&Slot| {
             slot.entry.role == Role::InUse && directories.accepts_extents(&slot.entry.directory)
         };
@@ -313,11 +322,11 @@ impl Disks {
     fn no_usable_disk_error(&self) -> StoreError {
         let reason =
             "no disk in node.disks is usable; run quorate disk list for details".to_owned();
-        StoreError::Stopped { path: self.inner.parts.folders.home.clone().into(), reason }
+        StoreError::Stopped { path: self.inner.dependencies.folders.home.clone().into(), reason }
     }
 
     fn meta(&self) -> &dyn MetaStore {
-        &*self.inner.parts.meta
+        &*self.inner.dependencies.meta
     }
 
     /// Calls `read` with the slot of `disk`, if the disk exists.
@@ -336,7 +345,7 @@ impl Disks {
         work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E> {
         let disks = self.clone();
-        let done = blocking(&self.inner.parts.tasks, move || work(&disks)).await;
+        let done = blocking(&self.inner.dependencies.tasks, move || work(&disks)).await;
         done.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 }

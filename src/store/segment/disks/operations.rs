@@ -69,7 +69,7 @@ impl Disks {
         let slot = self.find_slot(name)?;
         let live_bytes = slot.online_log().map(|log| log.figures().live_bytes);
         let others = self.writable_logs().into_iter().filter(|log| log.disk() != slot.id);
-        let free_space = others.map(|log| log.inner.headroom.available(WriteSource::Peers));
+        let free_space = others.map(|log| log.inner.headroom.available(WriteSource::Repair));
         let free_space = free_space.fold(0, u64::saturating_add);
         if !self.are_several() || live_bytes.is_some_and(|live_bytes| live_bytes >= free_space) {
             let (live_bytes, free_space) =
@@ -105,12 +105,12 @@ impl Disks {
     /// a retired disk.
     pub async fn replace(&self, folder: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
-        let (parts, name) = (&self.inner.parts, folder.to_owned());
-        if !parts.folders.accepts_extents(folder) {
+        let (dependencies, name) = (&self.inner.dependencies, folder.to_owned());
+        if !dependencies.folders.accepts_extents(folder) {
             return Err(DiskChangeError::NotNamed(name));
         }
         let new = self.blocking(move |disks| disks.install_replacement(&name)).await?;
-        let slot = parts.open_slot(new, &self.inner.log_group).await?;
+        let slot = dependencies.open_slot(new, &self.inner.log_group).await?;
         self.inner.unused.lock().remove(folder);
         let mut slots = self.inner.slots.write();
         slots.retain(|old| old.id != slot.id);
@@ -150,20 +150,24 @@ impl Disks {
     /// Initializes the directory `name` as a new disk, and marks its previous disks as retiring in
     /// the same write. Blocks.
     fn install_replacement(&self, name: &str) -> Result<DiscoveredDisk, DiskChangeError> {
-        let (parts, mut changes) = (&self.inner.parts, Batch::new());
+        let (dependencies, mut changes) = (&self.inner.dependencies, Batch::new());
         let old = self.close_previous_disks(name)?;
-        let new = if name == parts.folders.home {
-            remove_segments(&*parts.home)?;
-            roster::remove(parts.home_id, &mut changes);
+        let new = if name == dependencies.folders.home {
+            remove_segments(&*dependencies.home)?;
+            roster::remove(dependencies.home_id, &mut changes);
             let entry = Entry { directory: name.to_owned(), role: Role::InUse };
-            DiscoveredDisk { id: parts.home_id, entry, found: Ok(Arc::clone(&parts.home)) }
+            DiscoveredDisk {
+                id: dependencies.home_id,
+                entry,
+                found: Ok(Arc::clone(&dependencies.home)),
+            }
         } else {
             let roster = roster::read(self.meta())?;
             let is_retired = |id| roster.get(&id).is_some_and(|entry| entry.role == Role::Retired);
-            let folder = match examine(parts, name, &roster) {
-                DirectoryContents::Blank(folder) => folder,
-                DirectoryContents::Known(id, folder) if is_retired(id) => {
-                    remove_segments(&*folder).map(|()| folder)?
+            let directory = match examine(dependencies, name, &roster) {
+                DirectoryContents::Blank(directory) => directory,
+                DirectoryContents::Known(id, directory) if is_retired(id) => {
+                    remove_segments(&*directory).map(|()| directory)?
                 }
                 DirectoryContents::Known(..) => {
                     return Err(DiskChangeError::StillThere(name.to_owned()));
@@ -172,7 +176,7 @@ impl Disks {
                     return Err(DiskChangeError::Unusable { folder: name.to_owned(), reason });
                 }
             };
-            initialize_disk(parts, name, folder, &mut changes)?
+            initialize_disk(dependencies, name, directory, &mut changes)?
         };
         let retiring = Entry { directory: name.to_owned(), role: Role::Retiring };
         for disk in &old {
@@ -193,7 +197,7 @@ impl Disks {
         let old: Vec<Slot> =
             self.inner.slots.read().iter().filter(is_in_directory).cloned().collect();
         for slot in &old {
-            if slot.online_log().is_some() || slot.id == self.inner.parts.home_id {
+            if slot.online_log().is_some() || slot.id == self.inner.dependencies.home_id {
                 return Err(DiskChangeError::InUse(name.to_owned()));
             }
             let label = slot.log.as_ref().map(|log| read_label(log.inner.files.disk()));

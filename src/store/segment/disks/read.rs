@@ -33,8 +33,8 @@ impl Disks {
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
         let key = FragmentKey { extent, fragment };
         match &self.inner.topology {
-            DiskTopology::One(log) => log.find(extent, fragment),
-            DiskTopology::Several(shared_index) => with_current_disk(shared_index, key, |disk| {
+            DiskTopology::Single(log) => log.find(extent, fragment),
+            DiskTopology::Multiple(shared_index) => with_current_disk(shared_index, key, |disk| {
                 self.online_log(disk)?.find(extent, fragment)
             }),
         }
@@ -43,7 +43,7 @@ impl Disks {
     /// Returns whether an extent is stored on an offline disk.
     #[must_use]
     pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
-        let DiskTopology::Several(shared_index) = &self.inner.topology else { return false };
+        let DiskTopology::Multiple(shared_index) = &self.inner.topology else { return false };
         let disk = shared_index.find_disk(FragmentKey { extent, fragment });
         disk.ok().flatten().is_some_and(|disk| self.online_log(disk).is_err())
     }
@@ -53,8 +53,8 @@ impl Disks {
     /// Returns `None` while many reads are waiting for the disk, and on a node with several disks.
     #[must_use]
     pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<CachedExtent> {
-        let DiskTopology::One(log) = &self.inner.topology else { return None };
-        log.inner.reader.in_memory(FragmentKey { extent, fragment })
+        let DiskTopology::Single(log) = &self.inner.topology else { return None };
+        log.inner.reader.cached_extent(FragmentKey { extent, fragment })
     }
 
     /// Reads the first chunks of a range, like [`SegmentLog::read_many`]. If the first chunk is [in
@@ -74,8 +74,8 @@ impl Disks {
             return Ok(Some(vec![Ok(chunk)]));
         }
         let shared_index = match &self.inner.topology {
-            DiskTopology::One(log) => return log.read_many(extent, fragment, chunks).await,
-            DiskTopology::Several(shared_index) => Arc::clone(shared_index),
+            DiskTopology::Single(log) => return log.read_many(extent, fragment, chunks).await,
+            DiskTopology::Multiple(shared_index) => Arc::clone(shared_index),
         };
         let key = FragmentKey { extent, fragment };
         let read = move |disks: &Self, disk| {
@@ -117,8 +117,8 @@ impl Disks {
         fragment: u8,
     ) -> Result<Option<VerifiedExtent>, StoreError> {
         let shared_index = match &self.inner.topology {
-            DiskTopology::One(log) => return log.verify(extent, fragment).await,
-            DiskTopology::Several(shared_index) => shared_index,
+            DiskTopology::Single(log) => return log.verify(extent, fragment).await,
+            DiskTopology::Multiple(shared_index) => shared_index,
         };
         let key = FragmentKey { extent, fragment };
         for _ in 0..MOVES_FOLLOWED_MAX {
@@ -142,8 +142,8 @@ impl Disks {
         max: usize,
     ) -> Result<Vec<StoredExtent>, StoreError> {
         match &self.inner.topology {
-            DiskTopology::One(log) => log.held(after, max).await,
-            DiskTopology::Several(_) => {
+            DiskTopology::Single(log) => log.held(after, max).await,
+            DiskTopology::Multiple(_) => {
                 self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max))
                     .await
             }
@@ -156,7 +156,7 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
-        if let DiskTopology::One(log) = &self.inner.topology {
+        if let DiskTopology::Single(log) = &self.inner.topology {
             return log.fresh(max).await;
         }
         self.blocking(move |disks| {

@@ -151,22 +151,25 @@ impl Disks {
     /// sorted by path.
     #[must_use]
     pub fn facts(&self) -> Vec<DiskDetails> {
-        let (slots, parts) = (self.inner.slots.read().clone(), &self.inner.parts);
+        let (slots, dependencies) = (self.inner.slots.read().clone(), &self.inner.dependencies);
         let is_replaced = |old: &Slot| {
             let same_directory = |slot: &&Slot| slot.entry.directory == old.entry.directory;
             slots.iter().filter(same_directory).any(|slot| slot.entry.role != Role::Retired)
         };
         let is_reported = |slot: &&Slot| {
             let is_configured =
-                parts.folders.accepts_extents(&slot.entry.directory) && !is_replaced(slot);
-            slot.entry.role != Role::Retired || slot.id == parts.home_id || is_configured
+                dependencies.folders.accepts_extents(&slot.entry.directory) && !is_replaced(slot);
+            slot.entry.role != Role::Retired || slot.id == dependencies.home_id || is_configured
         };
-        let mut all: Vec<DiskDetails> =
-            slots.iter().filter(is_reported).map(|slot| slot.facts(&parts.folders)).collect();
-        for home in all.iter_mut().filter(|facts| facts.id == Some(parts.home_id)) {
+        let mut all: Vec<DiskDetails> = slots
+            .iter()
+            .filter(is_reported)
+            .map(|slot| slot.facts(&dependencies.folders))
+            .collect();
+        for home in all.iter_mut().filter(|facts| facts.id == Some(dependencies.home_id)) {
             // The metadata store is on this disk, so its space is reported even if its log has
             // stopped.
-            home.space = parts.home.space().ok();
+            home.space = dependencies.home.space().ok();
         }
         all.extend(self.inner.unused.lock().iter().map(|(directory, reason)| DiskDetails {
             folder: directory.clone(),

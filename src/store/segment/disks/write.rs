@@ -104,7 +104,7 @@ impl Disks {
         }
         self.inner.limit.check(self.source)?;
         self.inner.limit.add(chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum());
-        if let DiskTopology::One(log) = &self.inner.topology {
+        if let DiskTopology::Single(log) = &self.inner.topology {
             return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
         }
         let first = self.choose_log(placement_hash(extent), None)?;
@@ -132,8 +132,8 @@ impl Disks {
     /// Adds the local deletion of a sealed extent to `batch`, like [`SegmentLog::forget`].
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         let shared_index = match &self.inner.topology {
-            DiskTopology::One(log) => return log.forget(extent, fragment, batch),
-            DiskTopology::Several(shared_index) => shared_index,
+            DiskTopology::Single(log) => return log.forget(extent, fragment, batch),
+            DiskTopology::Multiple(shared_index) => shared_index,
         };
         // Delete the extent from every disk, because it may move before the batch is written.
         let slots = self.inner.slots.read();
@@ -152,8 +152,8 @@ impl Disks {
         fragment: u8,
     ) -> Result<bool, StoreError> {
         let shared_index = match &self.inner.topology {
-            DiskTopology::One(log) => return log.forget_unsealed(extent, fragment).await,
-            DiskTopology::Several(shared_index) => shared_index.clone(),
+            DiskTopology::Single(log) => return log.forget_unsealed(extent, fragment).await,
+            DiskTopology::Multiple(shared_index) => shared_index.clone(),
         };
         self.blocking(move |_| shared_index.delete_unsealed(FragmentKey { extent, fragment })).await
     }
@@ -165,7 +165,7 @@ impl Disks {
         hash: u32,
         excluded: Option<DiskId>,
     ) -> Result<SegmentLog, StoreError> {
-        if let DiskTopology::One(log) = &self.inner.topology {
+        if let DiskTopology::Single(log) = &self.inner.topology {
             return Ok(log.with_source(self.source));
         }
         let mut logs = self.writable_logs();

@@ -30,7 +30,7 @@ pub(super) struct RpcDispatcher {
     pub(super) object_monitor: Arc<ObjectMonitor>,
     /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
-    pub(super) long_calls: LargeCallServer,
+    pub(super) large_calls: LargeCallServer,
 }
 
 #[async_trait]
@@ -65,7 +65,7 @@ impl Handler for RpcDispatcher {
             BLOB_SERVICE => self.blobs.server().serve_bulk(header, stream).await,
             MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.site().clock;
-                let received = self.long_calls.take_in(clock, context, &header, stream).await;
+                let received = self.large_calls.take_in(clock, context, &header, stream).await;
                 let (request, caller) = received?;
                 let response = match service {
                     MEMBERSHIP_SERVICE => self.membership.serve(request).await?,

@@ -68,11 +68,11 @@ mod tests {
     /// Returns whether 96 MiB of disk space counts as full after the observations. Each observation
     /// holds whether a write was rejected, the occupied MiB and the time in seconds.
     fn is_full(observations: &[(bool, u64, u64)]) -> bool {
-        let (mut fullness, mut is_full) = (FullDiskDetector::default(), false);
+        let (mut detector, mut is_full) = (FullDiskDetector::default(), false);
         for &(is_rejected, mib, second) in observations {
             let usage = Usage { occupied: mib << 20, total: 96 << 20 };
             let (rejected, now) = (is_rejected.then(|| "/a".into()), Duration::from_secs(second));
-            is_full = fullness.observe(rejected, usage, Monotonic(now)).is_some();
+            is_full = detector.observe(rejected, usage, Monotonic(now)).is_some();
         }
         is_full
     }
