@@ -329,7 +329,7 @@ impl Cluster {
 
     /// Returns one message for each node that exited unexpectedly.
     pub fn fallen(&mut self) -> Vec<String> {
-        self.take_fallen().into_iter().map(|(_, how)| how).collect()
+        self.take_fallen().into_iter().map(|(_, message)| message).collect()
     }
 
     /// Returns the nodes that exited unexpectedly since the last call, each with a message. These

@@ -186,27 +186,27 @@ impl Load {
     }
 
     async fn audit_key(&self, node: usize, key: &str) {
-        let mut last = String::new();
+        let mut last_error = String::new();
         for _ in 0..5 {
             match self.read("audit", node, key).await {
                 Ok(()) => return,
-                Err(reason) => last = reason,
+                Err(reason) => last_error = reason,
             }
             self.clock.sleep(Duration::from_millis(500)).await;
         }
-        self.violation(format!("cannot read {key} through node {node}: {last}"));
+        self.violation(format!("cannot read {key} through node {node}: {last_error}"));
     }
 
     async fn audit_list(&self, node: usize, keys: &[String]) {
-        let mut last = String::new();
+        let mut last_error = String::new();
         for _ in 0..5 {
             match self.list("audit", node, "", keys).await {
                 Ok(()) => return,
-                Err(reason) => last = reason,
+                Err(reason) => last_error = reason,
             }
             self.clock.sleep(Duration::from_millis(500)).await;
         }
-        self.violation(format!("cannot list the bucket through node {node}: {last}"));
+        self.violation(format!("cannot list the bucket through node {node}: {last_error}"));
     }
 
     /// Reads a key and compares it with the expected values. Returns an error only if the request
@@ -346,9 +346,9 @@ impl Worker {
             let targets = self.load.state.lock().targets.clone();
             if let Some(node) = self.pick(&targets) {
                 let failure_policy = *self.load.failure_policy.lock();
-                let change = self.operate(node).await;
-                self.count(node, failure_policy, &change);
-                if matches!(change, OperationResult::Unknown(_)) {
+                let result = self.operate(node).await;
+                self.count(node, failure_policy, &result);
+                if matches!(result, OperationResult::Unknown(_)) {
                     self.process += self.step;
                 }
             }
@@ -383,8 +383,8 @@ impl Worker {
         }
     }
 
-    fn count(&self, node: usize, failure_policy: FailurePolicy, change: &OperationResult) {
-        let (outcome, reason) = match change {
+    fn count(&self, node: usize, failure_policy: FailurePolicy, result: &OperationResult) {
+        let (outcome, reason) = match result {
             OperationResult::Done => ("ok", None),
             OperationResult::Failed(reason) => ("fail", Some(reason)),
             OperationResult::Unknown(reason) => ("info", Some(reason)),

@@ -247,8 +247,8 @@ fn main() -> anyhow::Result<ExitCode> {
         let work = std::pin::pin!(run(arguments.scenario));
         match select(work, interrupted).await {
             Either::Left((ended, _)) => ended,
-            Either::Right((caught, _)) => {
-                caught?;
+            Either::Right((signal_result, _)) => {
+                signal_result?;
                 println!("interrupted");
                 Ok(ExitCode::FAILURE)
             }

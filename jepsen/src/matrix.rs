@@ -65,7 +65,7 @@ impl Matrix {
         on_result: &mut dyn FnMut(&RunConfig, &RunResult),
     ) -> anyhow::Result<Vec<(String, Result)>> {
         let mut results: Vec<(String, Result)> = Vec::new();
-        let mut items = Vec::new();
+        let mut entries = Vec::new();
         let pairs = self.mixes.iter().flat_map(|mix| self.workloads.iter().map(move |w| (w, mix)));
         for (number, (workload, mix)) in (0..).zip(pairs) {
             let name = format!("{workload} {mix}");
@@ -83,9 +83,9 @@ impl Matrix {
                 Err(reason) => {
                     println!("=== {name}: SKIPPED, {reason}");
                     let skipped = Result::Skipped(reason);
-                    items.push(item(&name, &skipped, None));
+                    entries.push(index_entry(&name, &skipped, None));
                     results.push((name, skipped));
-                    self.write_index(&items)?;
+                    self.write_index(&entries)?;
                     continue;
                 }
             }
@@ -97,16 +97,17 @@ impl Matrix {
             let took = clock.monotonic().since(began).as_secs();
             let result = Result::of(&run_result);
             println!("=== {name}: {} in {took} s", label(&result));
-            items.push(item(&name, &result, Some(config.stem())));
+            entries.push(index_entry(&name, &result, Some(config.stem())));
             results.push((name, result));
-            self.write_index(&items)?;
+            self.write_index(&entries)?;
         }
         Ok(results)
     }
 
     /// Writes the index of the runs so far, so that it exists even if the matrix is interrupted.
-    fn write_index(&self, items: &[IndexEntry]) -> anyhow::Result<()> {
-        let listed = self.base.shelf.as_ref().map(|shelf| shelf.list("Partition tests", items));
+    fn write_index(&self, entries: &[IndexEntry]) -> anyhow::Result<()> {
+        let listed =
+            self.base.shelf.as_ref().map(|reports| reports.list("Partition tests", entries));
         listed.transpose().map(drop)
     }
 }
@@ -138,7 +139,7 @@ pub fn supported_mix(workload: Workload, requested: &Mix) -> std::result::Result
     Ok(rest)
 }
 
-fn item(name: &str, result: &Result, stem: Option<String>) -> IndexEntry {
+fn index_entry(name: &str, result: &Result, stem: Option<String>) -> IndexEntry {
     let finding = match result {
         Result::Held => Finding::Holds,
         Result::Broke => Finding::Violated,

@@ -48,18 +48,18 @@ pub const MIX: &str = "c";
 /// # Errors
 /// Returns the same errors as [`run`].
 pub async fn run_control(
-    mut linearizability: RunConfig,
+    mut config: RunConfig,
     clock: Arc<OsClock>,
 ) -> anyhow::Result<NegativeResult> {
     let file = tempfile::NamedTempFile::new().context("cannot create a temporary history file")?;
-    let path = match &linearizability.history {
+    let path = match &config.history {
         Some(path) => path.clone(),
         None => file.path().to_owned(),
     };
-    linearizability.history = Some(path.clone());
-    let eventual = run(&linearizability, Arc::clone(&clock)).await?;
+    config.history = Some(path.clone());
+    let eventual = run(&config, Arc::clone(&clock)).await?;
     let entries = parse(&std::fs::read_to_string(&path)?)?;
-    let strong = RunConfig { workload: Workload::CasRegister, history: None, ..linearizability };
+    let strong = RunConfig { workload: Workload::CasRegister, history: None, ..config };
     let strong = run(&strong, clock).await?;
     Ok(NegativeResult { ran: eventual, order: linearizable::check(&entries)?, strong })
 }

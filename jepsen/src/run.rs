@@ -32,7 +32,7 @@ const STABLE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
 /// offset, and this bound includes the detection delay.
-const SKEW: Duration = Duration::from_secs(10);
+const SKEW_UNDER_CLOCK_FAULTS: Duration = Duration::from_secs(10);
 
 /// Maximum time for a layout plan to complete after all faults have ended.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -141,7 +141,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         Some(library) if config.mix.has(Kind::Clock) => ClockSource::Set(library),
         _ => ClockSource::True,
     };
-    let plan = TestbedConfig {
+    let testbed_config = TestbedConfig {
         binary: config.binary.clone(),
         nodes: config.nodes,
         spares: config.spares(),
@@ -149,7 +149,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         tuning: Tuning::Hasty,
         clocks,
     };
-    let mut testbed = Testbed::build(&plan, Arc::clone(&clock)).await?;
+    let mut testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
     let path = match (&config.history, &config.shelf) {
         (Some(path), _) => path.clone(),
         (None, Some(reports)) => reports.history(&config.stem()),
@@ -193,7 +193,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
 fn requirements(config: &RunConfig) -> Requirements {
     let mut requirements = workload_requirements(config.workload);
     if config.mix.has(Kind::Clock) {
-        requirements.skew = SKEW;
+        requirements.skew = SKEW_UNDER_CLOCK_FAULTS;
     }
     requirements
 }
@@ -201,7 +201,7 @@ fn requirements(config: &RunConfig) -> Requirements {
 /// Returns the guarantees that a workload must meet, based on the consistency level of its bucket.
 #[must_use]
 pub fn workload_requirements(workload: Workload) -> Requirements {
-    let promise = Guarantee::of_level(workload.level());
+    let guarantee = Guarantee::of_level(workload.level());
     let workload = match workload {
         Workload::Siblings => suite::Workload::Siblings,
         Workload::Set => suite::Workload::Set,
@@ -216,7 +216,7 @@ pub fn workload_requirements(workload: Workload) -> Requirements {
         | Workload::Multipart
         | Workload::KvRegister => suite::Workload::Register,
     };
-    Requirements::usual(workload, promise)
+    Requirements::usual(workload, guarantee)
 }
 
 struct Runner<'a> {
@@ -244,12 +244,12 @@ impl Runner<'_> {
         let schedule = self.schedule();
         let (own, clock) = (Arc::clone(&operator), Arc::clone(&self.clock));
         let nemesis = Nemesis::new(testbed, &context, own, clock);
-        let done = nemesis.run(&schedule).await?;
-        for exit in done.fallen {
+        let nemesis_result = nemesis.run(&schedule).await?;
+        for exit in nemesis_result.fallen {
             context.violation(exit);
         }
-        self.notes.extend(summarize(&done.effects));
-        self.effects = done.effects;
+        self.notes.extend(summarize(&nemesis_result.effects));
+        self.effects = nemesis_result.effects;
         let healed = self.clock.monotonic();
         if let Err(error) = self.heal(testbed, &context, &operator).await {
             context.violation(format!("a node did not recover: {error:#}"));
@@ -346,8 +346,8 @@ impl Runner<'_> {
         testbed: &Testbed,
         context: &WorkloadContext,
     ) -> anyhow::Result<()> {
-        let read = testbed.damage_found().await?;
-        let mut rounds = vec![read];
+        let initial_counts = testbed.damage_found().await?;
+        let mut rounds = vec![initial_counts];
         // The first scrub round to finish started before this wait, so the first wait covers two
         // rounds.
         for scrubs in [2, 1] {
@@ -427,7 +427,7 @@ mod tests {
 
     #[test]
     fn requirements_match_the_consistency_level_of_the_bucket() {
-        let promise = |workload| {
+        let guarantee = |workload| {
             let config = RunConfig {
                 binary: PathBuf::new(),
                 workload,
@@ -452,10 +452,10 @@ mod tests {
             Workload::KvRegister,
             Workload::Versions,
         ] {
-            assert_eq!(promise(strong), Guarantee::Linearizable, "{strong}");
+            assert_eq!(guarantee(strong), Guarantee::Linearizable, "{strong}");
         }
-        assert_eq!(promise(Workload::DeleteRecreate), Guarantee::Regular);
-        assert_eq!(promise(Workload::Lww), Guarantee::Converging);
-        assert_eq!(promise(Workload::Siblings), Guarantee::Converging);
+        assert_eq!(guarantee(Workload::DeleteRecreate), Guarantee::Regular);
+        assert_eq!(guarantee(Workload::Lww), Guarantee::Converging);
+        assert_eq!(guarantee(Workload::Siblings), Guarantee::Converging);
     }
 }

@@ -63,8 +63,8 @@ struct KeyWrites {
 }
 
 impl KeyWrites {
-    fn record<T>(&mut self, number: u64, ended: &Completion<T>) {
-        match ended {
+    fn record<T>(&mut self, number: u64, completion: &Completion<T>) {
+        match completion {
             Completion::Ok(_) => {
                 self.written.push(number);
                 self.acknowledged = Some(number);
@@ -78,7 +78,7 @@ impl KeyWrites {
 
     /// Returns whether `found` includes this side's final value. Only a later indeterminate write
     /// may replace the last acknowledged write.
-    fn is_among(&self, found: &BTreeSet<u64>) -> bool {
+    fn final_value_is_in(&self, found: &BTreeSet<u64>) -> bool {
         self.acknowledged.is_none_or(|last| {
             let mut later = self.indeterminate.range(last + 1..);
             found.contains(&last) || later.any(|number| found.contains(number))
@@ -130,7 +130,7 @@ impl SideWrites {
 /// verdict.
 pub async fn split_sides(options: &Options, conflicts: ConflictPolicy) -> anyhow::Result<Verdict> {
     let clock = Arc::new(OsClock::new());
-    let plan = TestbedConfig {
+    let testbed_config = TestbedConfig {
         binary: options.binary.clone(),
         nodes: 5,
         spares: 0,
@@ -138,7 +138,7 @@ pub async fn split_sides(options: &Options, conflicts: ConflictPolicy) -> anyhow
         tuning: Tuning::Hasty,
         clocks: ClockSource::True,
     };
-    let testbed = Testbed::build(&plan, Arc::clone(&clock)).await?;
+    let testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
     let outcome = split_and_heal(&testbed, options, conflicts, Arc::clone(&clock)).await;
     let (context, writes) = outcome.inspect_err(|_| testbed.folder().keep())?;
     context.history().finish()?;
@@ -282,13 +282,13 @@ impl Writer {
     async fn write_object(&mut self, node: usize, key: &str) {
         let began = self.clock.monotonic().0;
         let at = Target { node, bucket: OBJECTS, key };
-        let (number, ended) = self.worker.put(at, BodySizes::Mixed).await;
-        if let Completion::Ok(Some(etag)) = &ended {
+        let (number, completion) = self.worker.put(at, BodySizes::Mixed).await;
+        if let Completion::Ok(Some(etag)) = &completion {
             self.side_writes.etags.insert(etag.clone(), number);
         }
-        let line = self.side_writes.objects.entry(key.to_owned()).or_default();
-        line.record(number, &ended);
-        line.span = (began, self.clock.monotonic().0);
+        let key_writes = self.side_writes.objects.entry(key.to_owned()).or_default();
+        key_writes.record(number, &completion);
+        key_writes.span = (began, self.clock.monotonic().0);
         self.side_writes.writes += 1;
     }
 
@@ -297,13 +297,13 @@ impl Writer {
     async fn write_value(&mut self, node: usize, key: &str) {
         let at = Target { node, bucket: VALUES, key };
         let read = self.worker.kv_get(at, None).await;
-        let line = self.side_writes.values.entry(key.to_owned()).or_default();
-        if read.is_none() && line.acknowledged.is_some() {
+        let key_writes = self.side_writes.values.entry(key.to_owned()).or_default();
+        if read.is_none() && key_writes.acknowledged.is_some() {
             return;
         }
         let causal_context = read.and_then(|read| read.context);
-        let (number, ended) = self.worker.kv_put(at, causal_context.as_deref()).await;
-        line.record(number, &ended);
+        let (number, completion) = self.worker.kv_put(at, causal_context.as_deref()).await;
+        key_writes.record(number, &completion);
         self.side_writes.writes += 1;
     }
 }
@@ -313,7 +313,7 @@ async fn check_values(reader: &mut Worker, sides: &[SideWrites]) {
     let context = Arc::clone(reader.ground());
     let mut pairs = 0;
     for key in (0..KEYS).map(key) {
-        let lines: Vec<KeyWrites> =
+        let writes_by_side: Vec<KeyWrites> =
             sides.iter().filter_map(|side_writes| side_writes.values.get(&key).cloned()).collect();
         for node in context.nodes() {
             let at = Target { node, bucket: VALUES, key: &key };
@@ -324,21 +324,26 @@ async fn check_values(reader: &mut Worker, sides: &[SideWrites]) {
                     continue;
                 };
                 let found: BTreeSet<u64> = read.numbers.iter().copied().collect();
-                if !lines.iter().all(|line| line.is_among(&found)) {
+                if !writes_by_side.iter().all(|key_writes| key_writes.final_value_is_in(&found)) {
                     context.violation(format!(
                         "{key} through n{node}: {found:?} lacks the last write of one side; \
-                         writes: {lines:?}"
+                         writes: {writes_by_side:?}"
                     ));
                 }
-                let foreign = |number: &&u64| !lines.iter().any(|line| line.may_be(**number));
-                if let Some(other) = found.iter().find(foreign) {
+                let is_unexpected = |number: &&u64| {
+                    !writes_by_side.iter().any(|key_writes| key_writes.may_be(**number))
+                };
+                if let Some(other) = found.iter().find(is_unexpected) {
                     context.violation(format!(
                         "{key} through n{node}: the read returned overwritten value {other}"
                     ));
                 }
             }
         }
-        pairs += usize::from(lines.iter().filter(|line| line.acknowledged.is_some()).count() == 2);
+        pairs += usize::from(
+            writes_by_side.iter().filter(|key_writes| key_writes.acknowledged.is_some()).count()
+                == 2,
+        );
     }
     println!("key-value: {pairs} of {KEYS} keys were written on both sides and hold both values");
     if pairs < KEYS / 2 {
@@ -430,27 +435,29 @@ fn check_lost_writes(
             ));
         }
     }
-    let lines: Vec<&KeyWrites> =
+    let writes_by_side: Vec<&KeyWrites> =
         sides.iter().filter_map(|side_writes| side_writes.objects.get(key)).collect();
     let number = |write: &WriteInfo| {
         let etag = write.etag.as_ref()?;
         sides.iter().find_map(|side_writes| side_writes.etags.get(etag)).copied()
     };
     let lost: Vec<Option<u64>> = listed.iter().map(number).collect();
-    if let Some(message) = check_object(&lines, number(current), &lost, conflicts) {
+    if let Some(message) = check_object(&writes_by_side, number(current), &lost, conflicts) {
         context.violation(format!("{key}: {message}"));
     }
-    let replaced = |number: &u64| lines.iter().any(|line| line.replaced(*number));
+    let replaced =
+        |number: &u64| writes_by_side.iter().any(|key_writes| key_writes.replaced(*number));
     stats.replaced += lost.iter().flatten().filter(|number| replaced(number)).count();
     stats.listed += listed.len();
-    stats.both += lines.iter().filter(|line| line.acknowledged.is_some()).count() / 2;
-    stats.checked += usize::from(last_writes(&lines).is_some());
+    stats.both +=
+        writes_by_side.iter().filter(|key_writes| key_writes.acknowledged.is_some()).count() / 2;
+    stats.checked += usize::from(last_writes(&writes_by_side).is_some());
 }
 
 /// Returns the last write of each side if both are known. An indeterminate write has no known ETag,
 /// so it makes any result possible.
-fn last_writes(lines: &[&KeyWrites]) -> Option<(u64, u64)> {
-    let [one, other] = lines else { return None };
+fn last_writes(writes_by_side: &[&KeyWrites]) -> Option<(u64, u64)> {
+    let [one, other] = writes_by_side else { return None };
     let is_known = one.indeterminate.is_empty() && other.indeterminate.is_empty();
     one.acknowledged.zip(other.acknowledged).filter(|_| is_known)
 }
@@ -458,13 +465,13 @@ fn last_writes(lines: &[&KeyWrites]) -> Option<(u64, u64)> {
 /// Checks the current write and the `lost` writes of an object, and describes the first violation.
 /// A write is `None` if its ETag is unknown.
 fn check_object(
-    lines: &[&KeyWrites],
+    writes_by_side: &[&KeyWrites],
     current_write: Option<u64>,
     lost: &[Option<u64>],
     conflicts: ConflictPolicy,
 ) -> Option<String> {
-    let (a, b) = last_writes(lines)?;
-    let [one, other] = lines else { return None };
+    let (a, b) = last_writes(writes_by_side)?;
+    let [one, other] = writes_by_side else { return None };
     let current_write =
         current_write.filter(|current_write| *current_write == a || *current_write == b);
     let Some(current_write) = current_write else {
@@ -501,7 +508,7 @@ mod tests {
 
     use super::{ConflictPolicy, KeyWrites, check_object, last_writes};
 
-    fn line(number: u64, from: u64, to: u64) -> KeyWrites {
+    fn key_writes(number: u64, from: u64, to: u64) -> KeyWrites {
         let span = (Duration::from_secs(from), Duration::from_secs(to));
         let written = vec![number - 1, number];
         KeyWrites { written, acknowledged: Some(number), span, ..KeyWrites::default() }
@@ -509,68 +516,68 @@ mod tests {
 
     #[test]
     fn later_write_wins_and_the_other_is_listed() {
-        let (one, other) = (line(7, 1, 2), line(9, 3, 4));
-        let judge = |current_write, numbers: &[u64]| {
+        let (one, other) = (key_writes(7, 1, 2), key_writes(9, 3, 4));
+        let check = |current_write, numbers: &[u64]| {
             let lost: Vec<Option<u64>> = numbers.iter().copied().map(Some).collect();
             check_object(&[&one, &other], current_write, &lost, ConflictPolicy::Exact)
         };
 
-        assert_eq!(judge(Some(9), &[7]), None);
-        assert!(judge(Some(9), &[]).unwrap().contains("not listed"));
-        assert!(judge(Some(7), &[9]).unwrap().contains("began later"));
-        assert!(judge(Some(8), &[7]).unwrap().contains("neither"));
-        assert!(judge(None, &[7]).unwrap().contains("neither"));
+        assert_eq!(check(Some(9), &[7]), None);
+        assert!(check(Some(9), &[]).unwrap().contains("not listed"));
+        assert!(check(Some(7), &[9]).unwrap().contains("began later"));
+        assert!(check(Some(8), &[7]).unwrap().contains("neither"));
+        assert!(check(None, &[7]).unwrap().contains("neither"));
     }
 
     #[test]
     fn either_concurrent_write_may_win() {
-        let (one, other) = (line(7, 1, 4), line(9, 2, 3));
+        let (one, other) = (key_writes(7, 1, 4), key_writes(9, 2, 3));
 
         for (current_write, lost) in [(7, 9), (9, 7)] {
             let lost = [Some(lost)];
-            let judge =
+            let check =
                 check_object(&[&one, &other], Some(current_write), &lost, ConflictPolicy::Exact);
-            assert_eq!(judge, None);
+            assert_eq!(check, None);
         }
     }
 
     #[test]
     fn extra_lost_writes_must_have_been_overwritten_by_their_side() {
-        let (one, other) = (line(7, 1, 2), line(19, 3, 4));
-        let judge = |lost: &[Option<u64>], conflicts| {
+        let (one, other) = (key_writes(7, 1, 2), key_writes(19, 3, 4));
+        let check = |lost: &[Option<u64>], conflicts| {
             check_object(&[&one, &other], Some(19), lost, conflicts)
         };
 
-        assert_eq!(judge(&[Some(7), Some(6)], ConflictPolicy::Lenient), None);
+        assert_eq!(check(&[Some(7), Some(6)], ConflictPolicy::Lenient), None);
         assert!(
-            judge(&[Some(7), Some(6)], ConflictPolicy::Exact).unwrap().contains("in addition to 7")
+            check(&[Some(7), Some(6)], ConflictPolicy::Exact).unwrap().contains("in addition to 7")
         );
         // The cases are a duplicate, a write that never happened, and an unknown ETag.
         for unexpected in [Some(7), Some(3), None] {
-            let message = judge(&[Some(7), unexpected], ConflictPolicy::Lenient).unwrap();
+            let message = check(&[Some(7), unexpected], ConflictPolicy::Lenient).unwrap();
             assert!(message.contains("no side wrote"), "{message}");
         }
     }
 
     #[test]
     fn siblings_must_include_the_last_write_of_a_side() {
-        let mut side = line(7, 1, 2);
+        let mut side = key_writes(7, 1, 2);
 
-        assert!(side.is_among(&[3, 7].into()));
-        assert!(!side.is_among(&[3].into()));
+        assert!(side.final_value_is_in(&[3, 7].into()));
+        assert!(!side.final_value_is_in(&[3].into()));
         side.indeterminate.insert(8);
-        assert!(side.is_among(&[3, 8].into()));
+        assert!(side.final_value_is_in(&[3, 8].into()));
         assert!(side.may_be(8) && !side.may_be(3));
     }
 
     #[test]
     fn earlier_indeterminate_write_does_not_excuse_a_lost_write() {
-        let mut side = line(9, 1, 2);
+        let mut side = key_writes(9, 1, 2);
         side.indeterminate.insert(5);
 
-        assert!(!side.is_among(&[5].into()));
-        assert!(side.is_among(&[5, 9].into()));
-        assert!(last_writes(&[&side, &line(7, 1, 2)]).is_none());
-        assert_eq!(last_writes(&[&line(9, 1, 2), &line(7, 1, 2)]), Some((9, 7)));
+        assert!(!side.final_value_is_in(&[5].into()));
+        assert!(side.final_value_is_in(&[5, 9].into()));
+        assert!(last_writes(&[&side, &key_writes(7, 1, 2)]).is_none());
+        assert_eq!(last_writes(&[&key_writes(9, 1, 2), &key_writes(7, 1, 2)]), Some((9, 7)));
     }
 }

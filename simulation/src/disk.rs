@@ -309,7 +309,7 @@ impl Disk for SimDisk {
         }
         let number = match (state.names.get(name), create) {
             (Some(number), _) => *number,
-            (None, Create::MustExist) => return Err(missing("open", name)),
+            (None, Create::MustExist) => return Err(io_error("open", name)),
             (None, Create::IfMissing) => {
                 let step = self.step(&state, "disk: create")?;
                 let number = state.create(name);
@@ -329,14 +329,14 @@ impl Disk for SimDisk {
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         if !self.state.lock().names.contains_key(name) {
-            return Err(missing("remove", name));
+            return Err(io_error("remove", name));
         }
         self.change_names("disk: remove", NameChange::Remove(name.to_owned()))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
         if !self.state.lock().names.contains_key(from) {
-            return Err(missing("rename", from));
+            return Err(io_error("rename", from));
         }
         self.change_names("disk: rename", NameChange::Rename(from.to_owned(), to.to_owned()))
     }
@@ -378,7 +378,7 @@ impl DiskFile for SimFile {
         let step = self.disk.step(&state, "disk: write")?;
         let free_space = state.free_space();
         let position =
-            usize::try_from(position).map_err(|_| missing("write", "an out-of-range offset"))?;
+            usize::try_from(position).map_err(|_| io_error("write", "an out-of-range offset"))?;
         let mut bytes = buffers.concat();
         let wanted = bytes.len();
         self.with(&mut state, |file| {
@@ -399,7 +399,7 @@ impl DiskFile for SimFile {
         let end = position.saturating_add(to_u64(buffer.len()));
         self.with(&mut state, |file| {
             if file.unreadable.iter().any(|bad| bad.start < end && position < bad.end) {
-                return Err(missing("read", "a bad sector"));
+                return Err(io_error("read", "a bad sector"));
             }
             let from = usize::try_from(position).unwrap_or(usize::MAX).min(file.bytes.len());
             let count = buffer.len().min(file.bytes.len() - from);
@@ -417,7 +417,7 @@ impl DiskFile for SimFile {
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.disk.state.lock();
         check_completed(self.disk.step(&state, "disk: sync")?)?;
-        crate::io_counters::count(|done| done.syncs += 1);
+        crate::io_counters::count(|counters| counters.syncs += 1);
         let synced = state.check_sync();
         self.with(&mut state, |file| match &synced {
             Ok(()) => file.sync(),
@@ -554,7 +554,7 @@ fn simulated_path() -> PathBuf {
     PathBuf::from("simulated disk")
 }
 
-fn missing(action: &'static str, name: &str) -> StoreError {
+fn io_error(action: &'static str, name: &str) -> StoreError {
     StoreError::Io { action, path: simulated_path().join(name), reason: "not there".to_owned() }
 }
 

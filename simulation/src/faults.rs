@@ -225,8 +225,8 @@ pub struct PlannedFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultMix {
     kinds: Vec<Kind>,
-    pause_millis_max: u64,
-    lasts_millis_max: u64,
+    interval_millis_max: u64,
+    duration_millis_max: u64,
 }
 
 impl FaultMix {
@@ -239,9 +239,9 @@ impl FaultMix {
         if kinds.is_empty() {
             kinds.push(pick(seed.of("only kind"), &allowed));
         }
-        let pause_millis_max = pick(seed.of("rate"), &[600, 2_000, 2_000, 6_000]);
-        let lasts_millis_max = pick(seed.of("length"), &[1_500, 6_000, 6_000, 20_000]);
-        Self { kinds, pause_millis_max, lasts_millis_max }
+        let interval_millis_max = pick(seed.of("rate"), &[600, 2_000, 2_000, 6_000]);
+        let duration_millis_max = pick(seed.of("length"), &[1_500, 6_000, 6_000, 20_000]);
+        Self { kinds, interval_millis_max, duration_millis_max }
     }
 
     /// Creates a mix of all `kinds`. `longest` limits both the duration of a fault and the interval
@@ -249,7 +249,7 @@ impl FaultMix {
     #[must_use]
     pub fn of(kinds: &[Kind], longest: Duration) -> Self {
         let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX).max(100);
-        Self { kinds: kinds.to_vec(), pause_millis_max: longest, lasts_millis_max: longest }
+        Self { kinds: kinds.to_vec(), interval_millis_max: longest, duration_millis_max: longest }
     }
 
     /// Returns whether the mix includes `kind`.
@@ -282,15 +282,17 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &FaultMix) -> Vec
     let mut at_millis = 0;
     for number in 0_u64.. {
         let fault_seed = seed.of("fault").with(number);
-        at_millis += fault_seed.of("pause").between(20, mix.pause_millis_max);
+        at_millis += fault_seed.of("pause").between(20, mix.interval_millis_max);
         if at_millis >= span {
             break;
         }
         let kind = pick(fault_seed.of("kind"), &mix.kinds);
         // Every fault is shortened to end at most 100 ms after the span, so that no fault is still
         // active after healing.
-        let lasts_millis =
-            fault_seed.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
+        let lasts_millis = fault_seed
+            .of("lasts")
+            .between(100, mix.duration_millis_max)
+            .min(span - at_millis + 100);
         let index = fault_seed.of("first").between(0, nodes.len() as u64 - 1);
         let node = if DESTRUCTIVE.contains(&kind) || kind == Kind::BayLost { 0 } else { index };
         let other = node + fault_seed.of("second").between(1, (nodes.len() as u64 - 1).max(1));
@@ -319,7 +321,7 @@ pub trait FaultTarget: Send + Sync {
 
 /// Executes a fault schedule and returns when every fault has ended. A link that two faults
 /// partitioned may remain partitioned.
-pub async fn run_schedule(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn FaultTarget) {
+pub async fn run_schedule(world: &Arc<World>, plan: &[PlannedFault], target: &dyn FaultTarget) {
     let started = world.time().elapsed();
     let mut steps: Vec<(u64, bool, usize)> = Vec::new();
     for (index, planned) in plan.iter().enumerate() {
@@ -336,15 +338,15 @@ pub async fn run_schedule(world: &Arc<World>, plan: &[PlannedFault], machines: &
         let fault = plan[index].fault;
         if begins {
             world.trace().record(Event::at(fault.node, "fault", 0, fault.kind.name()));
-            begin(world, fault, machines);
+            begin(world, fault, target);
         } else {
-            end(world, fault, machines);
+            end(world, fault, target);
         }
         for node in stopped_nodes(world, fault) {
             let count = down_counts.entry(node).or_default();
             *count = if begins { *count + 1 } else { count.saturating_sub(1) };
             if !begins && *count == 0 && !world.is_up(node) {
-                machines.restart(node);
+                target.restart(node);
             }
         }
     }
@@ -359,7 +361,7 @@ fn stopped_nodes(world: &World, fault: Fault) -> Vec<NodeId> {
     }
 }
 
-fn begin(world: &World, fault: Fault, machines: &dyn FaultTarget) {
+fn begin(world: &World, fault: Fault, target: &dyn FaultTarget) {
     let network = world.network();
     let Fault { kind, node, other, amount } = fault;
     let permille = u16::try_from(amount).unwrap_or(1_000);
@@ -388,7 +390,7 @@ fn begin(world: &World, fault: Fault, machines: &dyn FaultTarget) {
             let drift = i32::try_from(amount).unwrap_or_default();
             world.with_wall(node, |wall| wall.set_drift(drift));
         }
-        _ => machines.strike(fault),
+        _ => target.strike(fault),
     }
 }
 
@@ -399,7 +401,7 @@ fn isolate(world: &World, node: NodeId) {
     }
 }
 
-fn end(world: &World, fault: Fault, machines: &dyn FaultTarget) {
+fn end(world: &World, fault: Fault, target: &dyn FaultTarget) {
     let network = world.network();
     let heal = |one, other| {
         network.heal(one, other);
@@ -422,13 +424,13 @@ fn end(world: &World, fault: Fault, machines: &dyn FaultTarget) {
         }
         Kind::SlowDisk => world.slow_disk(node, Duration::ZERO),
         Kind::ClockJump | Kind::ClockDrift => world.with_wall(node, |wall| wall.set_right()),
-        _ => machines.relieve(fault),
+        _ => target.relieve(fault),
     }
 }
 
 /// Heals the links between `nodes`, their clocks and their disks, and restarts those that are down.
 /// Other nodes remain partitioned.
-pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn FaultTarget) {
+pub fn heal(world: &World, nodes: &[NodeId], target: &dyn FaultTarget) {
     let network = world.network();
     for one in nodes {
         for other in nodes {
@@ -440,10 +442,10 @@ pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn FaultTarget) {
         world.slow_disk(*one, Duration::ZERO);
         world.resume(*one);
         for kind in [Kind::DiskFull, Kind::CrashPoint] {
-            machines.relieve(Fault::at(kind, *one));
+            target.relieve(Fault::at(kind, *one));
         }
         if !world.is_up(*one) {
-            machines.restart(*one);
+            target.restart(*one);
         }
     }
 }

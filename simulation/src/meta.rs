@@ -38,7 +38,7 @@ struct State {
     rows: Rows,
     /// The undo log of unsynced writes, oldest first. Each entry holds the previous value of a row.
     unsynced: Vec<Vec<(Family, Bytes, Option<Bytes>)>>,
-    failing: Option<StoreError>,
+    write_error: Option<StoreError>,
     working_space: u64,
     dead: bool,
 }
@@ -80,14 +80,14 @@ impl MemMeta {
     #[must_use]
     pub fn kill(&self, power: Power) -> Self {
         let mut old = self.state.write();
-        let state = State { failing: None, ..old.clone() };
+        let state = State { write_error: None, ..old.clone() };
         old.dead = true;
         Self { state: Arc::new(RwLock::new(state)), power }
     }
 
     /// Makes all later writes fail with `error`. `None` lets writes succeed again.
     pub fn fail_writes(&self, error: Option<StoreError>) {
-        self.state.write().failing = error;
+        self.state.write().write_error = error;
     }
 
     /// Sets the working space, in bytes, that the store reports as required. The simulated store
@@ -104,7 +104,7 @@ impl MemMeta {
         let keys: Vec<Bytes> = state
             .rows
             .iter()
-            .filter(|((of, _), value)| *of == family && !value.is_empty())
+            .filter(|((row_family, _), value)| *row_family == family && !value.is_empty())
             .map(|((_, key), _)| key.clone())
             .collect();
         let Some(key) =
@@ -133,7 +133,7 @@ impl MetaStore for MemMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let state = self.state.read_recursive();
         check_alive(&state, &self.power)?;
-        io_counters::count(|done| done.rows_read += 1);
+        io_counters::count(|counters| counters.rows_read += 1);
         Ok(state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned())
     }
 
@@ -165,7 +165,7 @@ impl MetaStore for MemMeta {
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
         let mut state = self.state.write();
         check_alive(&state, &self.power)?;
-        if let Some(error) = &state.failing {
+        if let Some(error) = &state.write_error {
             return Err(error.clone());
         }
         let step = self.power.step(match durability {
@@ -182,7 +182,7 @@ impl MetaStore for MemMeta {
             return Err(power_off_error());
         }
         if durability == Durability::Synced {
-            io_counters::count(|done| done.syncs += 1);
+            io_counters::count(|counters| counters.syncs += 1);
             state.unsynced.clear();
         }
         Ok(())
@@ -191,13 +191,13 @@ impl MetaStore for MemMeta {
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.state.write();
         check_alive(&state, &self.power)?;
-        if let Some(error) = &state.failing {
+        if let Some(error) = &state.write_error {
             return Err(error.clone());
         }
         if self.power.step("rows: sync") != Step::Done {
             return Err(power_off_error());
         }
-        io_counters::count(|done| done.syncs += 1);
+        io_counters::count(|counters| counters.syncs += 1);
         state.unsynced.clear();
         Ok(())
     }
@@ -220,12 +220,12 @@ fn scan_range(
     let mut from = Bound::Included((family, Bytes::copy_from_slice(&range.start)));
     loop {
         let next = rows.range((from.clone(), Bound::Unbounded)).next();
-        let Some(((of, key), value)) = next else { return };
+        let Some(((row_family, key), value)) = next else { return };
         let ended = range.end.as_ref().is_some_and(|end| key.as_ref() >= end.as_slice());
-        if *of != family || ended {
+        if *row_family != family || ended {
             return;
         }
-        io_counters::count(|done| done.rows_read += 1);
+        io_counters::count(|counters| counters.rows_read += 1);
         from = match visit(key, value) {
             Visit::Stop => return,
             Visit::Seek(target) if target.as_slice() > key.as_ref() => {
@@ -237,7 +237,7 @@ fn scan_range(
 }
 
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
-    io_counters::count(|done| done.rows_written += 1);
+    io_counters::count(|counters| counters.rows_written += 1);
     match operation {
         Operation::Put { family, key, value } => {
             (*family, key.clone(), rows.insert((*family, key.clone()), value.clone()))

@@ -11,9 +11,9 @@ use crate::scenario::Plan;
 /// schedule, then smaller and smaller ranges. Clients, keys and power failures are reduced
 /// afterwards.
 pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> Plan {
-    let mut trials = Shrinker { remaining: budget, fails };
+    let mut shrinker = Shrinker { remaining: budget, fails };
     let mut best = plan.clone();
-    trials.remove_faults(&mut best);
+    shrinker.remove_faults(&mut best);
     for smaller in [
         |plan: &Plan| Plan { mains: crate::cluster::PowerMode::Steady, ..plan.clone() },
         |plan: &Plan| Plan { clients: 1, ..plan.clone() },
@@ -22,11 +22,11 @@ pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> P
         |plan: &Plan| Plan { blocking_millis: 0, ..plan.clone() },
     ] {
         let candidate = smaller(&best);
-        if candidate != best && trials.fails(&candidate) {
+        if candidate != best && shrinker.fails(&candidate) {
             best = candidate;
         }
     }
-    trials.remove_faults(&mut best);
+    shrinker.remove_faults(&mut best);
     best
 }
 
@@ -50,8 +50,8 @@ impl<F: FnMut(&Plan) -> bool> Shrinker<F> {
             let count = best.faults.len();
             pieces = pieces.min(count);
             let size = count.div_ceil(pieces);
-            let without = (0..pieces).map(|piece| piece * size..((piece + 1) * size).min(count));
-            let found = without
+            let ranges = (0..pieces).map(|piece| piece * size..((piece + 1) * size).min(count));
+            let found = ranges
                 .map(|range| Plan { faults: without_range(&best.faults, range), ..best.clone() })
                 .find(|candidate| self.fails(candidate));
             match found {

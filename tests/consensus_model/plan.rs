@@ -341,8 +341,8 @@ impl Rules for FaultyRules {
         ProductionRules.is_fenced(ballot, partition_state) && !forgotten
     }
 
-    fn serves(&self, own: VoterConfigNumber, asked: VoterConfigNumber) -> bool {
-        own == asked || asked < own && self.is(Mutation::OldElectorateServed)
+    fn serves(&self, own: VoterConfigNumber, requested: VoterConfigNumber) -> bool {
+        own == requested || requested < own && self.is(Mutation::OldElectorateServed)
     }
 
     fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
@@ -382,16 +382,16 @@ impl Rules for FaultyRules {
         one || ProductionRules.was_chosen(config, nodes)
     }
 
-    fn vouches(&self, recall: HistoryCoverage) -> bool {
-        ProductionRules.vouches(recall) || self.is(Mutation::ForgottenAdoptionDenied)
+    fn vouches(&self, coverage: HistoryCoverage) -> bool {
+        ProductionRules.vouches(coverage) || self.is(Mutation::ForgottenAdoptionDenied)
     }
 
     fn is_clear(&self, lineage: &Lineage, first: Ballot) -> bool {
         ProductionRules.is_clear(lineage, first) || self.is(Mutation::ForgottenEffectDenied)
     }
 
-    fn denies(&self, recollection: BallotLookup) -> bool {
-        let BallotLookup { present, past, dropped } = recollection;
+    fn denies(&self, lookup: BallotLookup) -> bool {
+        let BallotLookup { present, past, dropped } = lookup;
         let present = present && !self.is(Mutation::PresentDenied);
         let past = past && !self.is(Mutation::PastDenied);
         let dropped = dropped && !self.is(Mutation::DroppedTrailDenied);
@@ -443,15 +443,15 @@ impl Rules for FaultyRules {
         ProductionRules.may_try_again(kind) || self.is(Mutation::ChangeTriedAgain)
     }
 
-    fn judge(&self, traces: AttemptEvidence) -> Verdict {
+    fn judge(&self, evidence: AttemptEvidence) -> Verdict {
         match self.mutation {
             Some(Mutation::FullAgainRegardless) => Verdict::NotApplied,
             Some(Mutation::ChangeTriedAgain) => Verdict::NotApplied,
-            Some(Mutation::FullAgainUnlessInHighest) if !traces.in_highest => Verdict::NotApplied,
+            Some(Mutation::FullAgainUnlessInHighest) if !evidence.in_highest => Verdict::NotApplied,
             Some(Mutation::AdoptionOverlooked) => {
-                ProductionRules.judge(AttemptEvidence { adopted: false, ..traces })
+                ProductionRules.judge(AttemptEvidence { adopted: false, ..evidence })
             }
-            _ => ProductionRules.judge(traces),
+            _ => ProductionRules.judge(evidence),
         }
     }
 

@@ -37,17 +37,17 @@ type Coordinator = Proposer<Content, Edit, FaultyRules>;
 pub(crate) enum Message {
     /// A request to an acceptor. `from` is the operation whose coordinator sent it, or `None` for
     /// anti-entropy.
-    Request { to: u8, from: Option<usize>, asked: AcceptorRequest<Content> },
+    Request { to: u8, from: Option<usize>, request_message: AcceptorRequest<Content> },
     /// A fast read of a node's accepted value.
     Read { to: u8, from: usize },
     /// A response to an operation's coordinator.
-    Answer { to: usize, from: u8, answer: AcceptorResponse<Content> },
+    Response { to: usize, from: u8, response: AcceptorResponse<Content> },
 }
 
 /// One storage node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
-    pub(crate) ground: PartitionVoteState,
+    pub(crate) vote_state: PartitionVoteState,
     pub(crate) acceptor: Acceptor<Content>,
     /// A bit mask of the replaced versions that the node stores.
     rows: u8,
@@ -55,7 +55,7 @@ pub(crate) struct Node {
     /// difference.
     disk: Option<Acceptor<Content>>,
     /// Responses that wait for an fsync.
-    held: Vec<(usize, AcceptorResponse<Content>)>,
+    deferred_responses: Vec<(usize, AcceptorResponse<Content>)>,
 }
 
 /// The progress of an operation.
@@ -64,7 +64,7 @@ enum Stage {
     Waiting,
     Running {
         coordinator: Coordinator,
-        held: FastReadResponses,
+        read_responses: FastReadResponses,
         attempts: u8,
         ballot_time: u64,
         pause: Option<Pause>,
@@ -81,8 +81,8 @@ type FastReadResponses = Option<BTreeMap<u8, Option<Accepted<Content>>>>;
 /// The reason why a coordinator is waiting to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Pause {
-    Mixed,
-    Again { above: u64, opening: RetryMode },
+    Disagreement,
+    Retry { above: u64, opening: RetryMode },
 }
 
 /// One operation.
@@ -147,7 +147,7 @@ pub(crate) enum Action {
     Begin {
         op: usize,
         time: u64,
-        electorate: u64,
+        config_number: u64,
     },
     Retry {
         op: usize,
@@ -163,7 +163,7 @@ pub(crate) enum Action {
     /// plan delays responses.
     Deliver {
         message: Arc<Message>,
-        answer: ResponseDelivery,
+        response: ResponseDelivery,
     },
     Replay {
         from: u8,
@@ -172,7 +172,7 @@ pub(crate) enum Action {
     Sync(u8),
     Crash(u8),
     Fence(u8),
-    Prove,
+    Verify,
     Purge(u8),
     Decide,
     Learn(u8),
@@ -182,7 +182,7 @@ pub(crate) enum Action {
 }
 
 impl Plan {
-    fn electorate(number: u64) -> VoterConfig {
+    fn voter_config(number: u64) -> VoterConfig {
         VoterConfig::new(VoterConfigNumber(number), NODES.map(node).into())
     }
 
@@ -193,25 +193,31 @@ impl Plan {
         Ballot { era: 1, time, node: node(name), boot: 1, serial }
     }
 
-    fn begin(&self, state: &mut ModelState, op: usize, time: u64, electorate: u64) {
+    fn begin(&self, state: &mut ModelState, op: usize, time: u64, config_number: u64) {
         let plan = self.ops[op];
         let id = OperationId::from_bytes([op as u8 + 1; 16]);
-        let voters = Arc::new(Self::electorate(electorate));
+        let voters = Arc::new(Self::voter_config(config_number));
         let mut coordinator = Proposer::new(self.rules(), id, plan.intent, voters);
         let ballot = self.ballot(op, 0, time);
-        let (step, held) = match plan.start {
+        let (step, read_responses) = match plan.start {
             Start::Read => (Step::Wait, Some(BTreeMap::new())),
             Start::Blind => (coordinator.write_blind(ballot), None),
             Start::Full => (coordinator.prepare(ballot), None),
         };
-        if held.is_some() {
-            let asked = NODES.into_iter().filter(|name| self.reaches(op, *name));
-            let asked = asked.map(|to| Arc::new(Message::Read { to, from: op }));
-            state.messages.extend(asked);
+        if read_responses.is_some() {
+            let request_message = NODES.into_iter().filter(|name| self.reaches(op, *name));
+            let request_message =
+                request_message.map(|to| Arc::new(Message::Read { to, from: op }));
+            state.messages.extend(request_message);
         }
         state.clients[op].after = state.finished();
-        let stage =
-            Stage::Running { coordinator, held, attempts: 1, ballot_time: time, pause: None };
+        let stage = Stage::Running {
+            coordinator,
+            read_responses,
+            attempts: 1,
+            ballot_time: time,
+            pause: None,
+        };
         state.clients[op].stage = stage;
         state.next_operation = Some(op);
         self.execute_step(state, op, step);
@@ -224,14 +230,14 @@ impl Plan {
 
     fn retry(&self, state: &mut ModelState, op: usize, time: u64) {
         let blindly = self.ops[op].start == Start::Blind;
-        let Stage::Running { coordinator, held, attempts, ballot_time, pause } =
+        let Stage::Running { coordinator, read_responses, attempts, ballot_time, pause } =
             &mut state.clients[op].stage
         else {
             return;
         };
         let ballot = self.ballot(op, *attempts, time);
-        let again = matches!(pause, Some(Pause::Again { opening: RetryMode::AsNew, .. }));
-        (*held, *attempts, *ballot_time, *pause) = (None, *attempts + 1, time, None);
+        let again = matches!(pause, Some(Pause::Retry { opening: RetryMode::AsNew, .. }));
+        (*read_responses, *attempts, *ballot_time, *pause) = (None, *attempts + 1, time, None);
         let step = match again && blindly {
             true => coordinator.write_blind(ballot),
             false => coordinator.prepare(ballot),
@@ -243,28 +249,29 @@ impl Plan {
     /// Handles one node's response to a fast read. The read may return a value that a majority
     /// holds, and otherwise falls back to a Paxos round (rule 5).
     fn read(&self, state: &mut ModelState, op: usize, from: u8) {
-        let place = &state.nodes[usize::from(from - 1)];
-        let Stage::Running { held: Some(held), attempts, pause, .. } = &mut state.clients[op].stage
+        let replica = &state.nodes[usize::from(from - 1)];
+        let Stage::Running { read_responses: Some(held), attempts, pause, .. } =
+            &mut state.clients[op].stage
         else {
             return;
         };
-        if place.ground.memory == VoteMemory::Lost {
+        if replica.vote_state.memory == VoteMemory::Lost {
             return;
         }
-        held.insert(from, place.acceptor.standing(&place.ground).cloned());
-        let most = majority(NODES.len());
-        let needed = if self.has_fault(Mutation::FastReadOfTheGreatest) { 1 } else { most };
+        held.insert(from, replica.acceptor.standing(&replica.vote_state).cloned());
+        let quorum = majority(NODES.len());
+        let needed = if self.has_fault(Mutation::FastReadOfTheGreatest) { 1 } else { quorum };
         let ballot = |held: &Option<Accepted<Content>>| held.as_ref().map(|held| held.ballot);
-        let alike = |one: &&Option<Accepted<Content>>| {
+        let agrees = |one: &&Option<Accepted<Content>>| {
             held.values().filter(|other| ballot(other) == ballot(one)).count() >= needed
         };
-        match held.values().find(alike) {
+        match held.values().find(agrees) {
             Some(read) => {
                 let cell = read.as_ref().map_or(RegisterValue::NOTHING, |read| read.cell.clone());
                 let outcome = Outcome::Read(ObservedValue { ballot: ballot(read), cell });
                 state.clients[op].stage = Stage::Finished { outcome, attempts: *attempts };
             }
-            None if held.len() >= most => *pause = Some(Pause::Mixed),
+            None if held.len() >= quorum => *pause = Some(Pause::Disagreement),
             None => {}
         }
     }
@@ -276,14 +283,14 @@ impl Plan {
         };
         match step {
             Step::Wait => {}
-            Step::Settled => *pause = Some(Pause::Mixed),
+            Step::Settled => *pause = Some(Pause::Disagreement),
             Step::Again { above, opening } => {
-                *pause = Some(Pause::Again { above: above.0, opening });
+                *pause = Some(Pause::Retry { above: above.0, opening });
             }
-            Step::Send(asked) => {
+            Step::Send(request_message) => {
                 for name in NODES.into_iter().filter(|name| self.reaches(op, *name)) {
-                    let asked = asked.clone();
-                    let request = Message::Request { to: name, from: Some(op), asked };
+                    let request_message = request_message.clone();
+                    let request = Message::Request { to: name, from: Some(op), request_message };
                     state.messages.insert(Arc::new(request));
                 }
             }
@@ -298,16 +305,18 @@ impl Plan {
             state.messages.remove(message);
         }
         match &**message {
-            Message::Answer { to, from, answer } => {
-                self.deliver_response(state, *to, *from, answer.clone())
+            Message::Response { to, from, response } => {
+                self.deliver_response(state, *to, *from, response.clone())
             }
             Message::Read { to, from } => {
                 state.touched = state.touched.max(*to);
                 self.read(state, *from, *to);
             }
-            Message::Request { to, from, asked } => {
+            Message::Request { to, from, request_message } => {
                 state.touched = state.touched.max(*to);
-                let Some(answer) = self.handle_request(state, *to, *from, asked.clone()) else {
+                let Some(response) =
+                    self.handle_request(state, *to, *from, request_message.clone())
+                else {
                     return;
                 };
                 if let (Some(op), ResponseDelivery::Lost) = (*from, delivery)
@@ -322,10 +331,10 @@ impl Plan {
                 };
                 match self.delayed {
                     true => {
-                        let answer = Message::Answer { to: from, from: *to, answer };
-                        state.messages.insert(Arc::new(answer));
+                        let response = Message::Response { to: from, from: *to, response };
+                        state.messages.insert(Arc::new(response));
                     }
-                    false => self.deliver_response(state, from, *to, answer),
+                    false => self.deliver_response(state, from, *to, response),
                 }
             }
         }
@@ -336,10 +345,10 @@ impl Plan {
         state: &mut ModelState,
         op: usize,
         from: u8,
-        answer: AcceptorResponse<Content>,
+        response: AcceptorResponse<Content>,
     ) {
         if let Stage::Running { coordinator, .. } = &mut state.clients[op].stage {
-            let step = coordinator.handle(node(from), answer);
+            let step = coordinator.handle(node(from), response);
             self.execute_step(state, op, step);
         }
     }
@@ -350,27 +359,28 @@ impl Plan {
         state: &mut ModelState,
         to: u8,
         from: Option<usize>,
-        asked: AcceptorRequest<Content>,
+        request_message: AcceptorRequest<Content>,
     ) -> Option<AcceptorResponse<Content>> {
         let rules = self.rules();
-        let place = &mut state.nodes[usize::from(to - 1)];
+        let replica = &mut state.nodes[usize::from(to - 1)];
         // A node that is behind learns the decided voter configuration before it responds (rule
         // 12).
-        place.ground.electorate = place.ground.electorate.max(asked.electorate);
-        let lost = match &asked.request {
+        replica.vote_state.electorate =
+            replica.vote_state.electorate.max(request_message.electorate);
+        let lost = match &request_message.request {
             Request::Prepare { .. } => self.has_fault(Mutation::PromiseNotStored),
             Request::Accept { .. } => self.has_fault(Mutation::AcceptNotStored),
         };
-        let shown = self.has_fault(Mutation::ReadShowsWhatIsNotStored);
-        let before = place.acceptor.clone();
+        let exposes_unsynced = self.has_fault(Mutation::ReadShowsWhatIsNotStored);
+        let before = replica.acceptor.clone();
         let forced = from.is_none() && self.has_fault(Mutation::ReplayIgnoresPromise);
         let effect = match forced {
-            true => self.force(place, asked),
-            false => place.acceptor.handle(&rules, &place.ground, asked),
+            true => self.force(replica, request_message),
+            false => replica.acceptor.handle(&rules, &replica.vote_state, request_message),
         };
         let stores = matches!(effect, Effect::StoreThenAnswer(_));
-        let answer = effect.into_answer();
-        let now = (place.acceptor.promised(), place.acceptor.accepted().map(|at| at.ballot));
+        let response = effect.into_answer();
+        let now = (replica.acceptor.promised(), replica.acceptor.accepted().map(|at| at.ballot));
         let was = (before.promised(), before.accepted().map(|at| at.ballot));
         let held = |acceptor: &Acceptor<Content>| {
             acceptor.accepted().map(|at| (at.cell.lineage.writer(), at.cell.content))
@@ -378,25 +388,25 @@ impl Plan {
         // The same version at another ballot is not a new version (R7).
         if self.versioned
             && let (Some((old, Some(content))), Some((new, _))) =
-                (held(&before), held(&place.acceptor))
+                (held(&before), held(&replica.acceptor))
             && old != new
         {
-            place.rows |= 1 << content.0;
+            replica.rows |= 1 << content.0;
         }
         if now.0 < was.0 || now.1 < was.1 || Some(now.0) < now.1 {
             state.violation.get_or_insert(Violation::BallotDecreased);
         }
-        if stores && (lost || shown) {
-            place.disk.get_or_insert(before);
+        if stores && (lost || exposes_unsynced) {
+            replica.disk.get_or_insert(before);
         } else if stores {
-            place.disk = None;
+            replica.disk = None;
         }
-        match (from, stores && shown) {
+        match (from, stores && exposes_unsynced) {
             (Some(from), true) => {
-                place.held.push((from, answer));
+                replica.deferred_responses.push((from, response));
                 None
             }
-            _ => Some(answer),
+            _ => Some(response),
         }
     }
 
@@ -406,41 +416,48 @@ impl Plan {
         match *action {
             Action::Sync(name) => {
                 state.nodes[at(name)].disk = None;
-                for (op, answer) in std::mem::take(&mut state.nodes[at(name)].held) {
-                    self.deliver_response(state, op, name, answer);
+                for (op, response) in std::mem::take(&mut state.nodes[at(name)].deferred_responses)
+                {
+                    self.deliver_response(state, op, name, response);
                 }
             }
             Action::Crash(name) => {
-                state.nodes[at(name)].held.clear();
+                state.nodes[at(name)].deferred_responses.clear();
                 let disk = state.nodes[at(name)].disk.take()?;
                 state.nodes[at(name)].acceptor = disk;
             }
             Action::Fence(name) => {
-                state.nodes[at(name)].ground.fence = HybridTime(self.watermark?);
+                state.nodes[at(name)].vote_state.fence = HybridTime(self.watermark?);
                 state.touched = state.touched.max(name);
             }
-            Action::Prove => state.verified = true,
+            Action::Verify => state.verified = true,
             Action::Purge(name) => self.purge(state, name, self.watermark?),
             Action::Decide => state.decided += 1,
             Action::Learn(name) if self.has_fault(Mutation::RebuiltByFence) => {
-                state.nodes[at(name)].ground.fence = REBUILT_FENCE;
+                state.nodes[at(name)].vote_state.fence = REBUILT_FENCE;
             }
             Action::Learn(name) => {
-                state.nodes[at(name)].ground.electorate = VoterConfigNumber(state.decided);
+                state.nodes[at(name)].vote_state.electorate = VoterConfigNumber(state.decided);
             }
             Action::Wipe => {
                 state.wiped = true;
                 let voting = self.has_fault(Mutation::WipedVotes);
                 let memory = if voting { VoteMemory::Whole } else { VoteMemory::Lost };
-                let ground = PartitionVoteState { memory, ..self.ground() };
+                let vote_state = PartitionVoteState { memory, ..self.initial_vote_state() };
                 let acceptor = Acceptor::default();
-                state.nodes[0] = Node { ground, acceptor, rows: 0, disk: None, held: Vec::new() };
+                state.nodes[0] = Node {
+                    vote_state,
+                    acceptor,
+                    rows: 0,
+                    disk: None,
+                    deferred_responses: Vec::new(),
+                };
             }
             Action::Rebuild => self.rebuild(state),
             Action::Copy(name) => {
                 let node = &state.nodes[at(name)];
-                let standing = node.acceptor.standing(&node.ground).cloned();
-                state.copied.insert(name, standing);
+                let current = node.acceptor.standing(&node.vote_state).cloned();
+                state.copied.insert(name, current);
             }
             Action::Begin { .. }
             | Action::Retry { .. }
@@ -453,15 +470,19 @@ impl Plan {
     }
 
     /// Models faulty anti-entropy that copies a value despite a later promise.
-    fn force(&self, place: &mut Node, asked: AcceptorRequest<Content>) -> Effect<Content> {
-        let Request::Accept { ballot, .. } = &asked.request else {
-            return place.acceptor.handle(&self.rules(), &place.ground, asked);
+    fn force(
+        &self,
+        replica: &mut Node,
+        request_message: AcceptorRequest<Content>,
+    ) -> Effect<Content> {
+        let Request::Accept { ballot, .. } = &request_message.request else {
+            return replica.acceptor.handle(&self.rules(), &replica.vote_state, request_message);
         };
-        if place.acceptor.accepted().is_some_and(|at| at.ballot >= *ballot) {
-            return place.acceptor.handle(&self.rules(), &place.ground, asked);
+        if replica.acceptor.accepted().is_some_and(|at| at.ballot >= *ballot) {
+            return replica.acceptor.handle(&self.rules(), &replica.vote_state, request_message);
         }
         let rules = self.rules().with(Mutation::AcceptIgnoresPromise);
-        place.acceptor.handle(&rules, &place.ground, asked)
+        replica.acceptor.handle(&rules, &replica.vote_state, request_message)
     }
 
     fn purge(&self, state: &mut ModelState, name: u8, watermark: u64) {
@@ -470,10 +491,10 @@ impl Plan {
         let node = &mut state.nodes[usize::from(name - 1)];
         let watermark = HybridTime(watermark);
         if alone {
-            node.ground.fence = node.ground.fence.max(watermark);
+            node.vote_state.fence = node.vote_state.fence.max(watermark);
         }
-        node.ground.purged = watermark;
-        if node.acceptor.standing(&node.ground).is_none() {
+        node.vote_state.purged = watermark;
+        if node.acceptor.standing(&node.vote_state).is_none() {
             node.acceptor.lose();
             if node.acceptor.promised().time <= watermark {
                 node.acceptor = Acceptor::default();
@@ -487,13 +508,14 @@ impl Plan {
             || self.has_fault(Mutation::PurgeWithoutProof) && state.all_fenced()
     }
 
-    fn may_prove(&self, state: &ModelState, watermark: u64) -> bool {
+    fn may_verify(&self, state: &ModelState, watermark: u64) -> bool {
         let fenced = state.all_fenced() || self.has_fault(Mutation::ProofBeforeFence);
         let held = |node: &Node| node.acceptor.accepted().map(|at| at.ballot);
         let old = state.nodes.iter().filter_map(held).find(|at| at.time.0 <= watermark);
-        let whole = state.nodes.iter().all(|node| node.ground.memory == VoteMemory::Whole);
+        let has_vote_state =
+            state.nodes.iter().all(|node| node.vote_state.memory == VoteMemory::Whole);
         !state.verified
-            && whole
+            && has_vote_state
             && fenced
             && state.nodes.iter().all(|node| old.is_none() || held(node) == old)
     }
@@ -509,39 +531,44 @@ impl Plan {
         let held = copied.max_by_key(|held| held.ballot);
         let theirs = held.as_ref().map(|held| held.ballot);
         let number = VoterConfigNumber(state.decided);
-        state.nodes[0].ground.electorate = state.nodes[0].ground.electorate.max(number);
+        state.nodes[0].vote_state.electorate = state.nodes[0].vote_state.electorate.max(number);
         if let Some(Accepted { ballot, cell }) = held {
             let request = Request::Accept { ballot, cell };
-            let electorate = state.nodes[0].ground.electorate;
-            self.handle_request(state, 1, None, AcceptorRequest { electorate, request });
+            let config_number = state.nodes[0].vote_state.electorate;
+            self.handle_request(
+                state,
+                1,
+                None,
+                AcceptorRequest { electorate: config_number, request },
+            );
         }
         if !self.has_fault(Mutation::RebuiltWithoutFloor) {
             self.copy_watermarks(state, theirs);
         }
-        state.nodes[0].ground.memory = VoteMemory::Whole;
+        state.nodes[0].vote_state.memory = VoteMemory::Whole;
         if self.has_fault(Mutation::RebuiltByFence) {
-            state.nodes[0].ground.fence = REBUILT_FENCE;
+            state.nodes[0].vote_state.fence = REBUILT_FENCE;
         }
     }
 
     /// Copies the other nodes' fence and purge watermark to the wiped node, and erases its value if
     /// they have purged it (rule 11).
     fn copy_watermarks(&self, state: &mut ModelState, theirs: Option<Ballot>) {
-        let of = |place: usize| state.nodes[place].ground;
+        let of = |index: usize| state.nodes[index].vote_state;
         let fence = of(1).fence.max(of(2).fence);
         let purged = of(1).purged.max(of(2).purged);
         let own = &mut state.nodes[0];
-        own.ground = PartitionVoteState { fence, purged, ..own.ground };
+        own.vote_state = PartitionVoteState { fence, purged, ..own.vote_state };
         let old = own.acceptor.accepted().is_some_and(|held| held.ballot.time <= purged);
         if old && theirs.is_none() {
             own.acceptor = Acceptor::default();
         }
     }
 
-    fn ground(&self) -> PartitionVoteState {
+    fn initial_vote_state(&self) -> PartitionVoteState {
         let none = HybridTime(0);
-        let (electorate, memory) = (VoterConfigNumber(1), VoteMemory::Whole);
-        PartitionVoteState { electorate, memory, fence: none, purged: none }
+        let (voter_config, memory) = (VoterConfigNumber(1), VoteMemory::Whole);
+        PartitionVoteState { electorate: voter_config, memory, fence: none, purged: none }
     }
 
     /// Returns the initial acceptors. In a legacy plan, the first two hold an acknowledged
@@ -550,11 +577,11 @@ impl Plan {
         if !self.legacy {
             return vec![Acceptor::default(); NODES.len()];
         }
-        let stamp = |time| Ballot { time: HybridTime(time), node: node(0x20), ..Ballot::NONE };
+        let ballot_at = |time| Ballot { time: HybridTime(time), node: node(0x20), ..Ballot::NONE };
         let written = [(9, 1), (9, 1), (1, 7)];
         let held = |(time, content)| {
             let cell = RegisterValue { content: Some(Content(content)), ..RegisterValue::NOTHING };
-            let accepted = Accepted { ballot: stamp(time), cell };
+            let accepted = Accepted { ballot: ballot_at(time), cell };
             Acceptor::from_parts(Ballot::NONE, Some(accepted), AcceptHistory::default())
         };
         written.map(held).to_vec()
@@ -573,11 +600,11 @@ impl Plan {
         }
         let fences = self.has_fault(Mutation::RebuiltByFence);
         for name in [2, 3] {
-            let place = &state.nodes[usize::from(name - 1)];
-            let behind = place.ground.electorate.0 < state.decided;
-            if behind && !fences || fences && place.ground.fence < REBUILT_FENCE {
+            let replica = &state.nodes[usize::from(name - 1)];
+            let behind = replica.vote_state.electorate.0 < state.decided;
+            if behind && !fences || fences && replica.vote_state.fence < REBUILT_FENCE {
                 actions.push(Action::Learn(name));
-            } else if state.nodes[0].ground.memory == VoteMemory::Lost
+            } else if state.nodes[0].vote_state.memory == VoteMemory::Lost
                 && !state.copied.contains_key(&name)
                 && (state.decided == 2 || fences)
             {
@@ -591,7 +618,7 @@ impl Plan {
             }
         }
         let needed = if self.has_fault(Mutation::RebuiltFromOne) { 1 } else { 2 };
-        let lost = state.nodes[0].ground.memory == VoteMemory::Lost;
+        let lost = state.nodes[0].vote_state.memory == VoteMemory::Lost;
         if lost && state.copied.len() >= needed {
             actions.push(Action::Rebuild);
         }
@@ -604,10 +631,10 @@ impl Plan {
                 let ready = plan.after.is_none_or(|earlier| {
                     matches!(state.clients[earlier].stage, Stage::Finished { .. })
                 });
-                for electorate in (1..=state.decided).filter(|_| ready) {
+                for config_number in (1..=state.decided).filter(|_| ready) {
                     let timed = !matches!(plan.start, Start::Read);
                     let times = if timed { plan.times.0..=plan.times.1 } else { 0..=0 };
-                    actions.extend(times.map(|time| Action::Begin { op, time, electorate }));
+                    actions.extend(times.map(|time| Action::Begin { op, time, config_number }));
                 }
             }
             Stage::Running { attempts, ballot_time, pause, .. } => {
@@ -618,13 +645,14 @@ impl Plan {
                         }
                         return;
                     }
-                    Some(Pause::Mixed) => 0,
-                    Some(Pause::Again { above, .. }) => *above,
+                    Some(Pause::Disagreement) => 0,
+                    Some(Pause::Retry { above, .. }) => *above,
                 };
-                let least = above.max(*ballot_time) + 1;
-                let may = *attempts < plan.tries || matches!(pause, Some(Pause::Mixed));
-                let times = least..=self.time_max;
-                actions.extend(times.filter(|_| may).map(|time| Action::Retry { op, time }));
+                let min_time = above.max(*ballot_time) + 1;
+                let may_retry =
+                    *attempts < plan.tries || matches!(pause, Some(Pause::Disagreement));
+                let times = min_time..=self.time_max;
+                actions.extend(times.filter(|_| may_retry).map(|time| Action::Retry { op, time }));
                 if plan.register_operation() != RegisterOperation::Read {
                     actions.push(Action::Stop { op });
                 }
@@ -643,12 +671,12 @@ impl Plan {
                 Message::Read { to, from } => {
                     (only.is_none() || Some(*from) == only) && self.may_touch(state, *to)
                 }
-                Message::Answer { .. } => only.is_none(),
+                Message::Response { .. } => only.is_none(),
             };
             if !wanted {
                 continue;
             }
-            let deliver = |answer| Action::Deliver { message: Arc::clone(message), answer };
+            let deliver = |response| Action::Deliver { message: Arc::clone(message), response };
             actions.push(deliver(ResponseDelivery::Delivered));
             if !self.delayed && self.loses(message) {
                 actions.push(deliver(ResponseDelivery::Lost));
@@ -660,10 +688,13 @@ impl Plan {
     /// equivalent to a promise that is made later, so by default only responses to accepts are
     /// lost.
     fn loses(&self, message: &Message) -> bool {
-        let accepts =
-            |asked: &AcceptorRequest<Content>| matches!(asked.request, Request::Accept { .. });
+        let accepts = |request_message: &AcceptorRequest<Content>| {
+            matches!(request_message.request, Request::Accept { .. })
+        };
         match message {
-            Message::Request { asked, from: Some(_), .. } => self.lossy || accepts(asked),
+            Message::Request { request_message, from: Some(_), .. } => {
+                self.lossy || accepts(request_message)
+            }
             _ => false,
         }
     }
@@ -671,8 +702,9 @@ impl Plan {
     /// Applies the symmetry reduction: of several equivalent nodes, only the first may be touched
     /// next.
     fn may_touch(&self, state: &ModelState, name: u8) -> bool {
-        let alike = !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == ALL_NODES);
-        !alike || name <= state.touched + 1
+        let is_symmetric =
+            !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == ALL_NODES);
+        !is_symmetric || name <= state.touched + 1
     }
 
     fn background_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
@@ -685,17 +717,19 @@ impl Plan {
                 actions.extend([Action::Sync(name), Action::Crash(name)]);
             }
             if let Some(watermark) = self.watermark {
-                if node.ground.fence.0 < watermark && !self.has_fault(Mutation::FloorRaisedAlone) {
+                if node.vote_state.fence.0 < watermark
+                    && !self.has_fault(Mutation::FloorRaisedAlone)
+                {
                     actions.push(Action::Fence(name));
                 }
-                let whole = node.ground.memory == VoteMemory::Whole;
-                if node.ground.purged.0 < watermark && whole && self.may_purge(state) {
+                let has_vote_state = node.vote_state.memory == VoteMemory::Whole;
+                if node.vote_state.purged.0 < watermark && has_vote_state && self.may_purge(state) {
                     actions.push(Action::Purge(name));
                 }
             }
         }
-        if self.watermark.is_some_and(|watermark| self.may_prove(state, watermark)) {
-            actions.push(Action::Prove);
+        if self.watermark.is_some_and(|watermark| self.may_verify(state, watermark)) {
+            actions.push(Action::Verify);
         }
         if self.may_decide(state) {
             actions.push(Action::Decide);
@@ -719,8 +753,9 @@ impl Plan {
         if let Some(held) = node.acceptor.accepted() {
             let (ballot, cell) = (held.ballot, held.cell.clone());
             let request = Request::Accept { ballot, cell };
-            let asked = AcceptorRequest { electorate: node.ground.electorate, request };
-            state.messages.insert(Arc::new(Message::Request { to, from: None, asked }));
+            let request_message =
+                AcceptorRequest { electorate: node.vote_state.electorate, request };
+            state.messages.insert(Arc::new(Message::Request { to, from: None, request_message }));
         }
     }
 
@@ -729,24 +764,25 @@ impl Plan {
         let (nodes, clients) = (&state.nodes, &state.clients);
         let rules = self.rules();
         let finished = |op: usize| matches!(clients[op].stage, Stage::Finished { .. });
-        let reads = |op: usize| matches!(clients[op].stage, Stage::Running { held: Some(_), .. });
+        let reads =
+            |op: usize| matches!(clients[op].stage, Stage::Running { read_responses: Some(_), .. });
         state.messages.retain(|message| match &**message {
-            Message::Answer { to, .. } => !finished(*to),
+            Message::Response { to, .. } => !finished(*to),
             Message::Read { from, .. } => reads(*from),
-            Message::Request { to, from, asked } => {
-                let place = &nodes[usize::from(*to - 1)];
-                if asked.electorate > place.ground.electorate
+            Message::Request { to, from, request_message } => {
+                let replica = &nodes[usize::from(*to - 1)];
+                if request_message.electorate > replica.vote_state.electorate
                     || !from.is_none_or(finished)
                     || self.has_fault(Mutation::FenceForgotten)
                     || self.has_fault(Mutation::ReplayIgnoresPromise)
-                    || place.disk.is_some()
+                    || replica.disk.is_some()
                     || self.wiped && !state.wiped && *to == 1
                 {
                     return true;
                 }
-                let mut after = place.acceptor.clone();
-                after.handle(&rules, &place.ground, asked.clone());
-                after != place.acceptor
+                let mut after = replica.acceptor.clone();
+                after.handle(&rules, &replica.vote_state, request_message.clone());
+                after != replica.acceptor
             }
         });
     }
@@ -754,7 +790,7 @@ impl Plan {
 
 impl ModelState {
     fn all_fenced(&self) -> bool {
-        let least = self.nodes.iter().map(|node| node.ground.fence).min();
+        let least = self.nodes.iter().map(|node| node.vote_state.fence).min();
         least.is_some_and(|fence| fence > HybridTime(0))
     }
 
@@ -811,7 +847,7 @@ impl ModelState {
         for absent in 0..self.nodes.len() {
             let voters = self.nodes.iter().enumerate().filter(|(at, _)| *at != absent);
             let voters: Vec<&Node> = voters.map(|(_, node)| node).collect();
-            if voters.iter().all(|node| node.ground.memory == VoteMemory::Whole) {
+            if voters.iter().all(|node| node.vote_state.memory == VoteMemory::Whole) {
                 let held = voters.into_iter().filter_map(|node| node.acceptor.accepted());
                 let greatest = held.max_by_key(|at| at.ballot);
                 found.insert(number(greatest.and_then(|at| at.cell.content)));
@@ -823,33 +859,33 @@ impl ModelState {
     /// Checks P2 and P3 on the acceptors' current values and histories.
     fn check_chain(&mut self) {
         let mut accepted: Vec<(Ballot, u8, &quorate::consensus::Lineage)> = Vec::new();
-        let mut two = false;
+        let mut has_conflict = false;
         for node in &self.nodes {
             let now = node.acceptor.accepted().map(|at| (at.ballot, &at.cell.lineage));
             for (ballot, lineage) in node.acceptor.trail().ballots().chain(now) {
                 match accepted.iter_mut().find(|(known, ..)| *known == ballot) {
                     Some((_, count, known)) => {
                         *count += 1;
-                        two |= *known != lineage;
+                        has_conflict |= *known != lineage;
                     }
                     None => accepted.push((ballot, 1, lineage)),
                 }
             }
         }
         let held: Vec<_> = self.nodes.iter().filter_map(|node| node.acceptor.accepted()).collect();
-        two |= held.iter().enumerate().any(|(place, one)| {
-            held[..place].iter().any(|other| one.ballot == other.ballot && one.cell != other.cell)
+        has_conflict |= held.iter().enumerate().any(|(index, one)| {
+            held[..index].iter().any(|other| one.ballot == other.ballot && one.cell != other.cell)
         });
         accepted.retain(|(_, count, _)| *count >= 2);
         accepted.sort_by_key(|(ballot, ..)| *ballot);
         let follows = |pair: &[(Ballot, u8, &quorate::consensus::Lineage)]| {
             let (before, after) = (pair[0].2.operations(), pair[1].2.operations());
-            let made =
+            let extends =
                 after.split_last().is_some_and(|(_, rest)| rest == before || rest.is_empty());
-            before == after || made
+            before == after || extends
         };
         let chain = accepted.windows(2).all(follows);
-        if two {
+        if has_conflict {
             self.violation.get_or_insert(Violation::TwoValuesOfOneBallot);
         } else if !chain {
             self.violation.get_or_insert(Violation::BrokenChain);
@@ -903,7 +939,13 @@ impl Model for Plan {
     fn init_states(&self) -> Vec<ModelState> {
         let node = |acceptor| {
             let held = Vec::new();
-            Node { ground: self.ground(), acceptor, rows: 0, disk: None, held }
+            Node {
+                vote_state: self.initial_vote_state(),
+                acceptor,
+                rows: 0,
+                disk: None,
+                deferred_responses: held,
+            }
         };
         let waiting = Client { after: 0, stage: Stage::Waiting };
         let mut clients = vec![waiting; self.ops.len()];
@@ -945,7 +987,9 @@ impl Model for Plan {
     fn next_state(&self, before: &ModelState, action: Action) -> Option<ModelState> {
         let mut state = before.clone();
         match action {
-            Action::Begin { op, time, electorate } => self.begin(&mut state, op, time, electorate),
+            Action::Begin { op, time, config_number } => {
+                self.begin(&mut state, op, time, config_number)
+            }
             Action::Retry { op, time } => self.retry(&mut state, op, time),
             Action::Stop { op } | Action::TimeOut { op } => {
                 let stops = matches!(action, Action::Stop { .. });
@@ -965,17 +1009,17 @@ impl Model for Plan {
                 }
                 self.execute_step(&mut state, op, step);
             }
-            Action::Deliver { message, answer } => {
+            Action::Deliver { message, response } => {
                 state.next_operation = None;
-                self.deliver(&mut state, &message, answer);
-                let lost = answer == ResponseDelivery::Lost && state.nodes == before.nodes;
+                self.deliver(&mut state, &message, response);
+                let lost = response == ResponseDelivery::Lost && state.nodes == before.nodes;
                 let idle = state.nodes == before.nodes && state.clients == before.clients;
                 if lost || idle && state.messages.len() <= before.messages.len() {
                     return None;
                 }
             }
             Action::Replay { from, to } => self.replay(&mut state, from, to),
-            upkeep => self.apply_background_action(&mut state, &upkeep)?,
+            background => self.apply_background_action(&mut state, &background)?,
         }
         self.drop_irrelevant_messages(&mut state);
         let accepted = |state: &ModelState| -> Vec<_> {
@@ -985,7 +1029,7 @@ impl Model for Plan {
             state.clients.iter().map(|client| client.result().cloned()).collect()
         };
         let written = accepted(before) != accepted(&state);
-        let voter = |state: &ModelState| state.nodes[0].ground.memory;
+        let voter = |state: &ModelState| state.nodes[0].vote_state.memory;
         if written || result(before) != result(&state) || voter(before) != voter(&state) {
             state.check_linearizability(self);
         }

@@ -24,7 +24,7 @@ fn node(number: u8) -> NodeId {
     NodeId::from_bytes([number; 16])
 }
 
-fn proof() -> Verification {
+fn verification() -> Verification {
     let replicas: BTreeSet<NodeId> = (1..=3).map(node).collect();
     Verification { at: TIME, copies: replicas.clone(), owners: replicas, missing: 2 }
 }
@@ -47,7 +47,7 @@ fn requests() {
         },
         RepairOperation::Finish { complete: true, exchange: TIME },
         RepairOperation::ExchangeWith { peer: node(2) },
-        RepairOperation::RecordVerification { verification: proof() },
+        RepairOperation::RecordVerification { verification: verification() },
         RepairOperation::Fence { fence: TIME },
         RepairOperation::Purge { purge: TIME },
         RepairOperation::Inventory,
@@ -55,12 +55,12 @@ fn requests() {
             command: OperatorCommand::Start { partition: Some(Partition(1)), since: TIME },
         },
     ];
-    let requests = operations.map(|ask| RepairRequest {
+    let requests = operations.map(|operation| RepairRequest {
         layout: 1,
         partition: Partition(3),
         watermark: TIME,
         quorum_status: QuorumStatus::Rebuilding,
-        operation: ask,
+        operation,
     });
     messages("repair requests", &requests);
 }
@@ -111,5 +111,8 @@ fn row_pages() {
 
 #[test]
 fn verification_records() {
-    stored_values("verification records", &[VerificationState { last: proof(), full: Some(TIME) }]);
+    stored_values(
+        "verification records",
+        &[VerificationState { last: verification(), full: Some(TIME) }],
+    );
 }

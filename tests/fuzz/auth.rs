@@ -61,11 +61,11 @@ fn signed_requests() {
     let signatures = Authenticator::new(Some("us-east-1"));
     Target::text("signed requests", REQUESTS.map(str::to_owned), DICTIONARY).run(|input| {
         let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
-        let head = match RequestParts::parse(parts, |_| Some("examplebucket".to_owned())) {
-            Ok(head) => head,
+        let request = match RequestParts::parse(parts, |_| Some("examplebucket".to_owned())) {
+            Ok(request) => request,
             Err(error) => return format!("{:?}", error.code),
         };
-        match signatures.authenticate(&head, now, find) {
+        match signatures.authenticate(&request, now, find) {
             Ok(_) => "accepted".to_owned(),
             Err(error) => format!("{:?} {}", error.code, error.message),
         }
@@ -84,7 +84,7 @@ fn credentials_and_dates() {
     ];
     Target::text("credentials and dates", corpus.map(str::to_owned), DICTIONARY).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
-        let claim = SignatureFields::from_header(text).is_ok();
+        let has_valid_fields = SignatureFields::from_header(text).is_ok();
         let basic = dates::parse_basic(text).map(|seconds| dates::basic(seconds).is_some());
         let http = dates::parse_http(text).map(|seconds| dates::basic(seconds).is_some());
         let decoded = percent::decode(text);
@@ -94,6 +94,6 @@ fn credentials_and_dates() {
                 Some(decoded)
             );
         }
-        format!("{claim} {basic:?} {http:?} {}", decoded.is_ok())
+        format!("{has_valid_fields} {basic:?} {http:?} {}", decoded.is_ok())
     });
 }

@@ -137,10 +137,10 @@ fn lost_writes_and_gc_entries() {
         GcEntryKind::Upload,
         GcEntryKind::Version,
     ];
-    let namers = Some(Referrers::Since(TIME));
+    let referrers = Some(Referrers::Since(TIME));
     stored_values(
         "gc entries",
-        &kinds.map(|kinds| GcEntry { kind: kinds, n: 3, since: TIME, referrers: namers }),
+        &kinds.map(|kinds| GcEntry { kind: kinds, n: 3, since: TIME, referrers }),
     );
     let object =
         ObjectName { routing: Bytes::from_static(b"routing"), sort: Bytes::from_static(b"key") };

@@ -47,20 +47,22 @@ fn requests() {
     let key = Key::new("key").unwrap();
     let given = CausalContext { time: HybridTime(7), ..CausalContext::default() };
     let text = given.encode(&kv_context_scope(&bucket, &key)).unwrap();
-    let heads =
-        REQUESTS.map(|head| head.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b")));
-    Target::text("key-value requests", heads, DICTIONARY).run(|input| {
+    let corpus = REQUESTS.map(|request_parts| {
+        request_parts.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b"))
+    });
+    Target::text("key-value requests", corpus, DICTIONARY).run(|input| {
         let Some(parts) = parse_request_headers(input) else { return "invalid request".to_owned() };
-        let Ok(head) = RequestParts::parse(parts, |_| None) else {
+        let Ok(request_parts) = RequestParts::parse(parts, |_| None) else {
             return "undecodable".to_owned();
         };
-        let routed = route::route(&head.method, &head.path).is_ok();
+        let routed = route::route(&request_parts.method, &request_parts.path).is_ok();
         let accepted = [Operation::Get, Operation::Put, Operation::Delete]
-            .map(|operation| request::check(operation, &head).is_ok());
-        let level = request::level(&head, &bucket).is_ok();
-        let base = request::base(&head, &bucket, &key).map(|base| base != KvBase::Anything);
-        let name = request::key(head.path.trim_start_matches('/')).is_ok();
-        let scan = ScanQuery::parse(&head).map(|scan| scan.delimiter.is_some());
+            .map(|operation| request::check(operation, &request_parts).is_ok());
+        let level = request::level(&request_parts, &bucket).is_ok();
+        let base =
+            request::base(&request_parts, &bucket, &key).map(|base| base != KvBase::Anything);
+        let name = request::key(request_parts.path.trim_start_matches('/')).is_ok();
+        let scan = ScanQuery::parse(&request_parts).map(|scan| scan.delimiter.is_some());
         format!(
             "{routed} {accepted:?} {level} {} {name} {}",
             base.map_or_else(|error| format!("{:?}", error.kind), |some| some.to_string()),

@@ -36,7 +36,7 @@ fn requests_and_responses() {
         alive: 4,
         liveness: Liveness::Down,
     };
-    let recollection = MemberLookup { member: Some(member), others: vec![address] };
+    let lookup = MemberLookup { member: Some(member), others: vec![address] };
     messages(
         "membership responses",
         &[
@@ -47,7 +47,7 @@ fn requests_and_responses() {
                 wall: UnixMillis(7),
                 remembered: Some(IncarnationRecord::default()),
             },
-            MembershipReply::Was { recollection },
+            MembershipReply::Was { recollection: lookup },
             MembershipReply::RebuildApproval { is_approved: true },
         ],
     );
@@ -82,16 +82,16 @@ fn address_book_entries_and_identities() {
 }
 
 #[test]
-fn heartbeats() {
+fn liveness_markers() {
     let corpus = ["1.00000000000000ff.77".to_owned()];
     let words = [".", "-1", "4294967296", "18446744073709551616", "f", "+"];
     Target::text("liveness markers", corpus, words).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match text.parse::<LivenessMarker>() {
-            Ok(sign) => {
+            Ok(marker) => {
                 assert_eq!(
-                    sign.to_string().parse::<LivenessMarker>().unwrap().to_string(),
-                    sign.to_string()
+                    marker.to_string().parse::<LivenessMarker>().unwrap().to_string(),
+                    marker.to_string()
                 );
                 "accepted".to_owned()
             }

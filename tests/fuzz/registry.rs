@@ -62,11 +62,11 @@ const POLICIES: [&str; 3] = [
 ];
 
 /// Request context that has a value for every condition key, so that all conditions are evaluated.
-struct NoFacts;
+struct AllKeysContext;
 
-impl ConditionContext for NoFacts {
-    fn values(&self, fact: &ConditionKey) -> Option<Vec<String>> {
-        Some(vec![format!("{fact:?}")])
+impl ConditionContext for AllKeysContext {
+    fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+        Some(vec![format!("{key:?}")])
     }
 }
 
@@ -101,14 +101,14 @@ fn policies() {
             Err(error) => return error.0.chars().take(24).collect(),
         };
         assert_eq!(Policy::from(text.to_owned()), policy);
-        let question = PolicyRequest {
+        let request = PolicyRequest {
             who: Some(CallerIdentity { owner: "a1", name: "ann", access_key_id: "QKA" }),
             action: "s3:GetObject",
             resource: Some("bucket/x/y"),
-            facts: &NoFacts,
+            facts: &AllKeysContext,
             stage: EvaluationStage::Final,
         };
-        format!("{:?} {}", policy.opinion(&question), policy.is_public())
+        format!("{:?} {}", policy.opinion(&request), policy.is_public())
     });
 }
 

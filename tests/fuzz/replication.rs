@@ -37,7 +37,7 @@ fn row() -> WireRowKey {
     WireRowKey { table: TableId::Objects, routing: bytes("routing"), sort: bytes("sort") }
 }
 
-fn handed() -> HandoffRow {
+fn handoff_row() -> HandoffRow {
     HandoffRow { row: row(), n: 3, record: bytes("record"), inline_length: 5 }
 }
 
@@ -64,7 +64,7 @@ fn replica_requests() {
         WritePurpose::Exchange { floor: TIME },
     ];
     let mut requests = vec![
-        ReplicaRequest::Take { layout: 1, rows: vec![handed(), handed()] },
+        ReplicaRequest::Take { layout: 1, rows: vec![handoff_row(), handoff_row()] },
         ReplicaRequest::Read { layout: 1, row: row(), want: ReadDetail::RecordAndBytes },
         ReplicaRequest::HintStats,
         ReplicaRequest::Rescue { layout: 1, row: row() },

@@ -98,7 +98,7 @@ fn request_headers() {
         for payload in [Payload::Unsigned, framed] {
             for content in [BodyKind::Bytes, BodyKind::Document, BodyKind::Completion] {
                 outcome = match BodyExpectations::from_request(&request, &payload, content) {
-                    Ok(promise) => promise.has_checksum().to_string(),
+                    Ok(expectations) => expectations.has_checksum().to_string(),
                     Err(error) => error.code.text().to_owned(),
                 };
             }
@@ -222,11 +222,11 @@ fn ranges_and_conditions() {
         if let Ok(value) = http::HeaderValue::from_bytes(input) {
             for name in CONDITIONS {
                 let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.clone())]);
-                let head = object(10);
-                let copy = conditions::evaluate_copy_source(&headers, &head);
-                let applies = conditions::range_applies(&headers, &head);
+                let record = object(10);
+                let copy = conditions::evaluate_copy_source(&headers, &record);
+                let applies = conditions::range_applies(&headers, &record);
                 outcome +=
-                    &format!("{:?}{copy:?}{applies}", conditions::evaluate_read(&headers, &head));
+                    &format!("{:?}{copy:?}{applies}", conditions::evaluate_read(&headers, &record));
             }
         }
         let Ok(text) = std::str::from_utf8(input) else { return outcome };

@@ -39,7 +39,7 @@ fn decode(input: &[u8], size: usize) -> Result<Vec<(String, Vec<u8>)>, String> {
         let mut piece = Bytes::copy_from_slice(piece);
         loop {
             match decoder.step(&mut piece) {
-                Ok(Step::Part(head)) => parts.push((head.name, Vec::new())),
+                Ok(Step::Part(headers)) => parts.push((headers.name, Vec::new())),
                 Ok(Step::Data(data)) => parts.last_mut().unwrap().1.extend_from_slice(&data),
                 Ok(Step::NeedInput) => break,
                 Ok(Step::Done) => return Ok(parts),

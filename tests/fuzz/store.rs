@@ -62,10 +62,10 @@ fn runs() -> Runs {
 }
 
 fn append(file: &mut Vec<u8>, kind: RecordKind, (chunk, payload): (u32, &[u8])) {
-    let place = RecordAddress { segment: SEGMENT, offset: file.len() as u64 };
+    let address = RecordAddress { segment: SEGMENT, offset: file.len() as u64 };
     let length = u32::try_from(payload.len()).unwrap();
     let header = RecordHeader { kind, key: KEY, chunk, length, payload: Crc32c::of(payload) };
-    file.extend_from_slice(&header.encode(DISK, place));
+    file.extend_from_slice(&header.encode(DISK, address));
     file.extend_from_slice(payload);
 }
 
@@ -136,18 +136,18 @@ fn index_rows() {
 
 #[test]
 fn headers_and_positions() {
-    let place = RecordAddress { segment: SEGMENT, offset: 4096 };
+    let address = RecordAddress { segment: SEGMENT, offset: 4096 };
     let payload = Crc32c(7);
     let header = RecordHeader { kind: RecordKind::Chunk, key: KEY, chunk: 5, length: 3, payload };
     let corpus = [
-        header.encode(DISK, place).to_vec(),
+        header.encode(DISK, address).to_vec(),
         encode_file_header(DISK, SEGMENT).to_vec(),
-        encode_position(place).to_vec(),
+        encode_position(address).to_vec(),
         [&[9; 17][..], DISK.as_bytes()].concat(),
     ];
     Target::binary("headers and positions", corpus).run(|input| {
-        if let Some(header) = RecordHeader::decode(input, DISK, place) {
-            assert_eq!(header.encode(DISK, place), input[..HEADER_BYTES]);
+        if let Some(header) = RecordHeader::decode(input, DISK, address) {
+            assert_eq!(header.encode(DISK, address), input[..HEADER_BYTES]);
         }
         if let Some(position) = decode_position(input) {
             assert_eq!(encode_position(position), input);

@@ -33,7 +33,7 @@ pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
                 verdict.violate(violation);
             }
         }
-        late += check_same(&history, &finals, &mut verdict);
+        late += check_final_reads_agree(&history, &finals, &mut verdict);
         lost += lost_to_concurrent(&history, &finals);
     }
     if keys == 0 {
@@ -101,7 +101,7 @@ fn timestamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
 
 /// Checks that the final reads of one key agree. The value may change to that of an indeterminate
 /// write, because a read can complete such a write. Returns the number of these changes.
-fn check_same<'a>(
+fn check_final_reads_agree<'a>(
     history: &RegisterHistory<'a>,
     finals: &[Access<'a>],
     verdict: &mut Verdict,

@@ -27,7 +27,7 @@ pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
         .into_iter()
         .map(|(name, calls)| (name, KeyHistory::of(name, calls)))
         .collect();
-    let (mut lists, mut listed_keys, mut late) = (0, 0, 0);
+    let (mut lists, mut listed_keys, mut stale_count) = (0, 0, 0);
     for list in calls.iter().filter(|call| call.f() == "list" && call.is_ok()) {
         let listed = names(list)?;
         lists += 1;
@@ -38,13 +38,13 @@ pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
                 Some(key) => key.check_listed(list),
                 None => Some(never_written(name, list, &[])),
             };
-            record_anomaly(violation, stale, &mut verdict, &mut late);
+            record_anomaly(violation, stale, &mut verdict, &mut stale_count);
         }
         let prefix = list.key().unwrap_or_default();
         let sorted: std::collections::BTreeSet<&str> = listed.iter().copied().collect();
         let expected = keys.range(prefix..).take_while(|(name, _)| name.starts_with(prefix));
         for (_, key) in expected.filter(|(name, _)| !sorted.contains(*name)) {
-            record_anomaly(key.check_omitted(list), stale, &mut verdict, &mut late);
+            record_anomaly(key.check_omitted(list), stale, &mut verdict, &mut stale_count);
         }
     }
     if lists == 0 {
@@ -52,7 +52,7 @@ pub fn check(entries: &[Entry], stale: StalePolicy) -> anyhow::Result<Verdict> {
     }
     verdict.figure("lists", lists);
     verdict.figure("keys listed", listed_keys);
-    verdict.figure("stale", late);
+    verdict.figure("stale", stale_count);
     Ok(verdict)
 }
 
@@ -67,10 +67,10 @@ fn record_anomaly(
     anomaly: Option<Anomaly>,
     stale: StalePolicy,
     verdict: &mut Verdict,
-    late: &mut usize,
+    stale_count: &mut usize,
 ) {
     let Some(anomaly) = anomaly else { return };
-    *late += usize::from(anomaly.is_stale);
+    *stale_count += usize::from(anomaly.is_stale);
     if stale.is_breach() || !anomaly.is_stale {
         verdict.violate(anomaly.violation);
     }

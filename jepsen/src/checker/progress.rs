@@ -101,7 +101,7 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
     let contacted_nodes = || calls.iter().filter_map(|call| call.begin.node).collect();
     let nodes: BTreeSet<usize> = members(entries).unwrap_or_else(contacted_nodes);
     let mut served: BTreeMap<usize, usize> = BTreeMap::new();
-    let (mut requests, mut superseded) = (0, 0);
+    let (mut requests, mut voter_config_errors) = (0, 0);
     for call in calls.iter().filter(|call| call.begin.time >= from) {
         requests += 1;
         if call.was_served() {
@@ -109,7 +109,7 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
         } else {
             let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no response");
             if VOTER_CONFIG_CHANGED.iter().any(|text| error.contains(text)) {
-                superseded += 1;
+                voter_config_errors += 1;
                 continue;
             }
             let after = (call.begin.time - last_fault_end.unwrap_or(0)) / 1_000_000;
@@ -127,8 +127,8 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
     }
     verdict.figure("requests after the faults", requests);
     verdict.figure("served", served.values().sum::<usize>());
-    if superseded > 0 {
-        verdict.figure("indeterminate while a node regained its vote", superseded);
+    if voter_config_errors > 0 {
+        verdict.figure("indeterminate while a node regained its vote", voter_config_errors);
     }
     Ok(verdict)
 }

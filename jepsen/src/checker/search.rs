@@ -83,7 +83,7 @@ pub fn search(operations: &[Operation], states_max: usize) -> SearchResult {
     let operations = merge_unobserved(relevant(operations));
     let mut search = Search::new(&operations);
     let found = loop {
-        if search.open == 0 {
+        if search.unchosen_definite == 0 {
             break SearchOutcome::Order;
         }
         if search.visited.len() >= states_max {
@@ -191,17 +191,17 @@ enum Constraint {
 #[derive(Clone, Copy, Default)]
 struct Remaining {
     /// Operations that must observe the value.
-    see: usize,
+    must_observe: usize,
     /// Operations that may observe the value.
-    may_see: usize,
+    may_observe: usize,
     /// Operations that write or may write the value.
-    put: usize,
+    may_write: usize,
 }
 
 struct Search<'a> {
     operations: &'a [Operation],
     /// A circular linked list whose sentinel is at index 0.
-    lines: Vec<ListNode>,
+    entries: Vec<ListNode>,
     /// The positions of each operation's invocation and completion in `lines`. The completion of an
     /// indeterminate operation is 0.
     positions: Vec<(usize, usize)>,
@@ -210,7 +210,7 @@ struct Search<'a> {
     is_chosen: Vec<bool>,
     remaining: BTreeMap<Content, Remaining>,
     /// The number of unchosen operations that definitely took effect.
-    open: usize,
+    unchosen_definite: usize,
     /// The number of unchosen failed compare-and-swaps and conditional deletes.
     mismatches: usize,
     /// The next list position to examine, and the kind of choice to look for.
@@ -225,16 +225,16 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(operations: &'a [Operation]) -> Self {
-        let (lines, positions) = list(operations);
+        let (entries, positions) = list(operations);
         let mut search = Self {
             operations,
-            cursor: lines[0].next,
-            lines,
+            cursor: entries[0].next,
+            entries,
             positions,
             earlier: earlier(operations),
             is_chosen: vec![false; operations.len()],
             remaining: BTreeMap::new(),
-            open: 0,
+            unchosen_definite: 0,
             mismatches: 0,
             pass: ChoiceKind::Forced,
             content: None,
@@ -252,18 +252,18 @@ impl<'a> Search<'a> {
     /// Examines one list node and either chooses its operation, skips it, or backtracks. Returns
     /// `false` if the search is exhausted.
     fn advance(&mut self) -> bool {
-        let line = self.lines[self.cursor];
-        if self.cursor == 0 || line.is_completion {
+        let entry = self.entries[self.cursor];
+        if self.cursor == 0 || entry.is_completion {
             if self.pass == ChoiceKind::Free {
                 return self.backtrack();
             }
             self.pass = ChoiceKind::Free;
-            self.cursor = self.lines[0].next;
+            self.cursor = self.entries[0].next;
             return true;
         }
-        match self.after(line.operation) {
-            Some(after) => self.choose(line.operation, after),
-            None => self.cursor = line.next,
+        match self.after(entry.operation) {
+            Some(after) => self.choose(entry.operation, after),
+            None => self.cursor = entry.next,
         }
         true
     }
@@ -280,9 +280,9 @@ impl<'a> Search<'a> {
             return Some(after);
         }
         let waits = self.earlier[operation].is_some_and(|earlier| !self.is_chosen[earlier]);
-        let may_see = action.seen().is_some() || matches!(action, Action::Remove(_));
-        let unseen = self.constraint == Constraint::MustObserve && !may_see;
-        if waits || unseen || self.is_needed(operation, after) {
+        let may_observe = action.seen().is_some() || matches!(action, Action::Remove(_));
+        let unseen = self.constraint == Constraint::MustObserve && !may_observe;
+        if waits || unseen || self.overwrites_needed_value(operation, after) {
             return None;
         }
         let state = self.state_with(operation, after);
@@ -294,11 +294,11 @@ impl<'a> Search<'a> {
         match self.operations[operation].action {
             Action::Read(_) | Action::Unlike(_) => true,
             Action::Write(new) => {
-                let here = self.remaining.get(&self.content).copied().unwrap_or_default();
+                let current = self.remaining.get(&self.content).copied().unwrap_or_default();
                 new == UNOBSERVED
                     && self.operations[operation].is_certain()
                     && self.mismatches == 0
-                    && here.see + here.may_see == 0
+                    && current.must_observe + current.may_observe == 0
             }
             Action::Swap(..) | Action::Remove(_) => false,
         }
@@ -306,11 +306,13 @@ impl<'a> Search<'a> {
 
     /// Returns whether `operation` would overwrite a value that another operation must observe and
     /// that cannot be written again.
-    fn is_needed(&self, operation: usize, after: Content) -> bool {
-        let here = self.remaining.get(&self.content).copied().unwrap_or_default();
-        let sees_it = self.operations[operation].is_certain()
+    fn overwrites_needed_value(&self, operation: usize, after: Content) -> bool {
+        let current = self.remaining.get(&self.content).copied().unwrap_or_default();
+        let observes_current = self.operations[operation].is_certain()
             && self.operations[operation].action.seen().is_some();
-        after != self.content && here.put == 0 && here.see > usize::from(sees_it)
+        after != self.content
+            && current.may_write == 0
+            && current.must_observe > usize::from(observes_current)
     }
 
     fn constraint_after(&self, operation: usize) -> Constraint {
@@ -350,7 +352,7 @@ impl<'a> Search<'a> {
             self.unlink(end);
         }
         self.pass = ChoiceKind::Forced;
-        self.cursor = self.lines[0].next;
+        self.cursor = self.entries[0].next;
     }
 
     fn backtrack(&mut self) -> bool {
@@ -367,7 +369,7 @@ impl<'a> Search<'a> {
             }
             self.relink(begin);
             if choice.kind == ChoiceKind::Free {
-                self.cursor = self.lines[begin].next;
+                self.cursor = self.entries[begin].next;
                 return true;
             }
         }
@@ -382,30 +384,30 @@ impl<'a> Search<'a> {
             ChoiceState::Chosen => *count -= 1,
         };
         if certain {
-            add(&mut self.open);
+            add(&mut self.unchosen_definite);
         }
         if let Action::Unlike(_) | Action::Remove(_) = action {
             add(&mut self.mismatches);
         }
         if let Some(seen) = action.seen() {
             let remaining = self.remaining.entry(seen).or_default();
-            add(if certain { &mut remaining.see } else { &mut remaining.may_see });
+            add(if certain { &mut remaining.must_observe } else { &mut remaining.may_observe });
         }
         if let Some(new) = action.written() {
-            add(&mut self.remaining.entry(new).or_default().put);
+            add(&mut self.remaining.entry(new).or_default().may_write);
         }
     }
 
     fn unlink(&mut self, index: usize) {
-        let ListNode { next, previous, .. } = self.lines[index];
-        self.lines[previous].next = next;
-        self.lines[next].previous = previous;
+        let ListNode { next, previous, .. } = self.entries[index];
+        self.entries[previous].next = next;
+        self.entries[next].previous = previous;
     }
 
     fn relink(&mut self, index: usize) {
-        let ListNode { next, previous, .. } = self.lines[index];
-        self.lines[previous].next = index;
-        self.lines[next].previous = index;
+        let ListNode { next, previous, .. } = self.entries[index];
+        self.entries[previous].next = index;
+        self.entries[next].previous = index;
     }
 }
 
@@ -427,16 +429,17 @@ fn list(operations: &[Operation]) -> (Vec<ListNode>, Vec<(usize, usize)>) {
     }
     events.sort_unstable();
     let count = events.len();
-    let mut lines = vec![ListNode { operation: 0, is_completion: false, next: 0, previous: count }];
+    let mut entries =
+        vec![ListNode { operation: 0, is_completion: false, next: 0, previous: count }];
     let mut positions = vec![(0, 0); operations.len()];
     for (index, (_, operation, is_completion)) in events.into_iter().enumerate() {
         let next = if index + 1 == count { 0 } else { index + 2 };
-        lines.push(ListNode { operation, is_completion, next, previous: index });
-        lines[index].next = index + 1;
+        entries.push(ListNode { operation, is_completion, next, previous: index });
+        entries[index].next = index + 1;
         let (begin, end) = &mut positions[operation];
         *(if is_completion { end } else { begin }) = index + 1;
     }
-    (lines, positions)
+    (entries, positions)
 }
 
 /// Returns, for each indeterminate operation, the most recent earlier indeterminate operation with

@@ -76,9 +76,9 @@ impl Counts {
                 times.get((times.len() * percentile / 100).min(times.len() - 1))
             };
             if !times.is_empty() {
-                let elements = [50, 99, 100]
+                let millis = [50, 99, 100]
                     .map(|percentile| at(percentile).map_or(0, |time| time / 1_000_000));
-                verdict.figure(name, format!("{}, {}, {}", elements[0], elements[1], elements[2]));
+                verdict.figure(name, format!("{}, {}, {}", millis[0], millis[1], millis[2]));
             }
         }
     }

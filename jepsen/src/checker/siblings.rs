@@ -33,7 +33,7 @@ pub fn check(entries: &[Entry], siblings_max: usize) -> anyhow::Result<Verdict> 
             key.check_read(read, visibility, siblings_max, &mut verdict);
             counts.max_siblings = counts.max_siblings.max(read.values.len());
         }
-        key.check_end(from, &mut verdict, &mut counts);
+        key.check_final_reads(from, &mut verdict, &mut counts);
     }
     if counts.values == 0 {
         verdict.doubt("no value was acknowledged");
@@ -267,22 +267,23 @@ impl<'a> KeyHistory<'a> {
             return Vec::new();
         }
         let omittable = self.may_be_omitted(read);
-        let due = self.changes.iter().filter(|write| {
+        let required = self.changes.iter().filter(|write| {
             write.call.is_ok()
                 && write.call.precedes(&read.call)
                 && visibility.includes(&write.call)
         });
-        due.filter_map(|write| {
-            let value = write.value?;
-            if read.values.contains(&value) || omittable.contains(&value) {
-                return None;
-            }
-            let message = format!(
-                "value {value} is lost: it was acknowledged, and no write's context covered it"
-            );
-            Some(self.violation(message, value, [&read.call]))
-        })
-        .collect()
+        required
+            .filter_map(|write| {
+                let value = write.value?;
+                if read.values.contains(&value) || omittable.contains(&value) {
+                    return None;
+                }
+                let message = format!(
+                    "value {value} is lost: it was acknowledged, and no write's context covered it"
+                );
+                Some(self.violation(message, value, [&read.call]))
+            })
+            .collect()
     }
 
     /// Returns the values that a read may omit. An indeterminate write whose value never appears
@@ -291,12 +292,12 @@ impl<'a> KeyHistory<'a> {
         let by_then = |change: &&Change<'_>| change.call.begins() < read.call.ends();
         let blind = |change: &&Change<'_>| matches!(change.covers, Covers::AnyFound);
         let blind = self.changes.iter().filter(by_then).filter(blind);
-        let taken_until = blind.map(|change| change.call.ends()).max();
+        let blind_deletes_end = blind.map(|change| change.call.ends()).max();
         let mut omittable: BTreeSet<u64> = BTreeSet::new();
         // A write is invoked after the values that it replaces. In reverse order, every possible
         // successor of a change is therefore processed before the change itself.
         for change in self.changes.iter().rev().filter(by_then) {
-            if taken_until.is_some_and(|ends| ends > change.call.begins()) {
+            if blind_deletes_end.is_some_and(|ends| ends > change.call.begins()) {
                 omittable.extend(change.value);
             }
             let shows = |value: u64| read.values.contains(&value) || omittable.contains(&value);
@@ -325,7 +326,7 @@ impl<'a> KeyHistory<'a> {
 
     /// Checks that all final reads agree, except for differences that indeterminate operations
     /// explain.
-    fn check_end(&self, from: u64, verdict: &mut Verdict, counts: &mut Counts) {
+    fn check_final_reads(&self, from: u64, verdict: &mut Verdict, counts: &mut Counts) {
         let acknowledged = self.changes.iter().filter(|change| change.call.is_ok());
         let acknowledged = acknowledged.filter(|change| change.value.is_some()).count();
         counts.values += acknowledged;

@@ -21,7 +21,7 @@ impl Client {
         body: Option<&Value>,
     ) -> Result<T, String> {
         let target = path.to_owned();
-        let call = match body {
+        let request = match body {
             None => ClientRequest { target, ..ClientRequest::default() },
             Some(body) => ClientRequest {
                 method: Method::POST,
@@ -30,7 +30,7 @@ impl Client {
                 body: body.to_string().into(),
             },
         };
-        let reply = self.send(node, call).await.map_err(|error| error.to_string())?;
+        let reply = self.send(node, request).await.map_err(|error| error.to_string())?;
         if !reply.status.is_success() {
             return Err(describe(&reply));
         }

@@ -62,9 +62,9 @@ impl Client {
         let path = format!("/kv/v1/{bucket}/{key}");
         let query: Vec<(&str, &str)> = level.map(|level| ("level", level)).into_iter().collect();
         let headers = vec![("accept", "application/json".to_owned())];
-        let call =
+        let request =
             ClientRequest { target: target(&path, &query), headers, ..ClientRequest::default() };
-        classify_read(self.send(node, call).await)
+        classify_read(self.send(node, request).await)
     }
 
     /// Writes a key. A write with a context replaces the values that the context covers. For a
@@ -78,13 +78,13 @@ impl Client {
     ) -> Outcome<WriteResponse> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(&path, &[]),
             headers,
             body: body.into(),
         };
-        classify_change(self.send(node, call).await).map(|reply| write_response(&reply))
+        classify_change(self.send(node, request).await).map(|reply| write_response(&reply))
     }
 
     /// Deletes the values that the context covers, or all values found if there is no context.
@@ -96,13 +96,13 @@ impl Client {
     ) -> Outcome<WriteResponse> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::DELETE,
             target: target(&path, &[]),
             headers,
             ..ClientRequest::default()
         };
-        classify_change(self.send(node, call).await).map(|reply| write_response(&reply))
+        classify_change(self.send(node, request).await).map(|reply| write_response(&reply))
     }
 }
 

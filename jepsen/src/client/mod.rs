@@ -120,17 +120,17 @@ impl Client {
         let clock = self.clock.clone();
         let http: HttpClient =
             HttpClient::new(authorization, &Trust::Nobody, clock, PLAIN_TIMEOUT).ok()?;
-        let call = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
-        let reply = http.ask(&Endpoint::from(address), call).await.ok()?;
+        let request = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
+        let reply = http.ask(&Endpoint::from(address), request).await.ok()?;
         (reply.status == StatusCode::OK).then_some(reply.body)
     }
 
     pub(crate) async fn send(
         &self,
         node: SocketAddr,
-        call: ClientRequest,
+        request: ClientRequest,
     ) -> Result<HttpResponse, TransportError> {
-        self.http.ask(&Endpoint::from(node), call).await
+        self.http.ask(&Endpoint::from(node), request).await
     }
 }
 

@@ -42,13 +42,13 @@ impl Client {
     ) -> Outcome<()> {
         let path = format!("/{bucket}");
         let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(&path, &[]),
             headers,
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, request).await).map(|_| ())
     }
 
     /// Stores an object and returns its ETag.
@@ -65,13 +65,13 @@ impl Client {
         condition: Condition<'_>,
     ) -> Outcome<Option<String>> {
         let headers = condition.header().into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(path, &[]),
             headers,
             body: body.into(),
         };
-        classify_conditional(self.send(node, call).await).map(|reply| etag(&reply))
+        classify_conditional(self.send(node, request).await).map(|reply| etag(&reply))
     }
 
     /// Deletes an object.
@@ -87,13 +87,13 @@ impl Client {
         condition: Condition<'_>,
     ) -> Outcome<()> {
         let headers = condition.header().into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::DELETE,
             target: target(path, &[]),
             headers,
             ..ClientRequest::default()
         };
-        classify_conditional(self.send(node, call).await).map(|_| ())
+        classify_conditional(self.send(node, request).await).map(|_| ())
     }
 
     /// Reads an object, or returns `None` if it does not exist. A read has no effect, so its
@@ -110,8 +110,9 @@ impl Client {
         level: Option<&str>,
     ) -> Outcome<Option<Object>> {
         let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
-        let call = ClientRequest { target: target(path, &[]), headers, ..ClientRequest::default() };
-        classify_read(self.send(node, call).await).map(|reply| {
+        let request =
+            ClientRequest { target: target(path, &[]), headers, ..ClientRequest::default() };
+        classify_read(self.send(node, request).await).map(|reply| {
             reply.map(|reply| Object {
                 etag: etag(&reply),
                 level: reply.header(LEVEL),
@@ -124,12 +125,12 @@ impl Client {
     /// Starts a multipart upload and returns its ID.
     pub async fn create_upload(&self, node: SocketAddr, path: &str) -> Outcome<String> {
         let query = [("uploads", "")];
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::POST,
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        match classify_write(self.send(node, call).await) {
+        match classify_write(self.send(node, request).await) {
             Outcome::Ok(reply) => match reply.elements("UploadId").pop() {
                 Some(id) => Outcome::Ok(id),
                 None => Outcome::Info("the response has no upload ID".to_owned()),
@@ -148,13 +149,13 @@ impl Client {
     ) -> Outcome<String> {
         let number = number.to_string();
         let query = [("partNumber", number.as_str()), ("uploadId", upload)];
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(path, &query),
             body: body.into(),
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|reply| etag(&reply).unwrap_or_default())
+        classify_write(self.send(node, request).await).map(|reply| etag(&reply).unwrap_or_default())
     }
 
     /// Completes a multipart upload from the parts with these ETags, and returns the object's ETag.
@@ -172,13 +173,13 @@ impl Client {
             parts.collect::<String>()
         );
         let query = [("uploadId", upload)];
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::POST,
             target: target(path, &query),
             body: body.into(),
             ..ClientRequest::default()
         };
-        match classify_write(self.send(node, call).await) {
+        match classify_write(self.send(node, request).await) {
             // A slow completion sends status 200 before its result is known, so check the body.
             Outcome::Ok(reply) => match reply.elements("ETag").pop() {
                 Some(etag) => Outcome::Ok(Some(etag.replace("&quot;", "").replace('"', ""))),
@@ -196,12 +197,12 @@ impl Client {
         (path, upload): (&str, &str),
     ) -> Outcome<()> {
         let query = [("uploadId", upload)];
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::DELETE,
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, request).await).map(|_| ())
     }
 
     /// Lists all keys that start with `prefix`, following pagination.
@@ -214,8 +215,9 @@ impl Client {
             if !token.is_empty() {
                 query.push(("continuation-token", &token));
             }
-            let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
-            let page = match classify_read(self.send(node, call).await) {
+            let request =
+                ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
+            let page = match classify_read(self.send(node, request).await) {
                 Outcome::Ok(Some(page)) => page,
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),

@@ -17,13 +17,13 @@ impl Client {
         let query = [("versioning", "")];
         let status = "<Status>Enabled</Status>";
         let body = format!("<VersioningConfiguration>{status}</VersioningConfiguration>");
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(&path, &query),
             body: body.into(),
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|_| ())
+        classify_write(self.send(node, request).await).map(|_| ())
     }
 
     /// Stores an object and returns its version ID, if it has one.
@@ -33,13 +33,13 @@ impl Client {
         path: &str,
         body: Bytes,
     ) -> Outcome<Option<String>> {
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::PUT,
             target: target(path, &[]),
             body: body.into(),
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
+        classify_write(self.send(node, request).await).map(|reply| reply.header(VERSION))
     }
 
     /// Permanently deletes `version`, or creates a delete marker if `version` is `None`. Returns
@@ -52,12 +52,12 @@ impl Client {
     ) -> Outcome<Option<String>> {
         let query: Vec<(&str, &str)> =
             version.map(|version| ("versionId", version)).into_iter().collect();
-        let call = ClientRequest {
+        let request = ClientRequest {
             method: Method::DELETE,
             target: target(path, &query),
             ..ClientRequest::default()
         };
-        classify_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
+        classify_write(self.send(node, request).await).map(|reply| reply.header(VERSION))
     }
 
     /// Lists the versions of all objects whose keys start with `prefix`, following pagination.
@@ -76,8 +76,9 @@ impl Client {
                 query.push(("key-marker", key));
                 query.push(("version-id-marker", version));
             }
-            let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
-            let page = match classify_read(self.send(node, call).await) {
+            let request =
+                ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
+            let page = match classify_read(self.send(node, request).await) {
                 Outcome::Ok(Some(page)) => String::from_utf8_lossy(&page.body).into_owned(),
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),

@@ -64,7 +64,7 @@ impl Table {
     }
 
     /// Returns the higher p99 latency of the two adjacent steady-state stages.
-    fn quiet(&self, index: usize) -> Option<u64> {
+    fn baseline(&self, index: usize) -> Option<u64> {
         let before = self.0[..index].iter().rev().find(|row| row.stage.is_quiet);
         let after = self.0[index..].iter().find(|row| row.stage.is_quiet);
         before.into_iter().chain(after).filter_map(|row| row.p99).max()
@@ -87,13 +87,13 @@ impl Table {
             violations.push(format!("{failed} of {requests} requests failed with other errors"));
         }
         for (index, row) in self.0.iter().enumerate() {
-            if let (Some(own), Some(quiet)) = (row.p99, self.quiet(index))
-                && own > quiet.saturating_mul(SLOWDOWN_MAX)
+            if let (Some(p99), Some(baseline)) = (row.p99, self.baseline(index))
+                && p99 > baseline.saturating_mul(SLOWDOWN_MAX)
             {
-                let (name, own, quiet) =
-                    (&row.stage.name, format_duration(own), format_duration(quiet));
+                let (name, p99, baseline) =
+                    (&row.stage.name, format_duration(p99), format_duration(baseline));
                 violations.push(format!(
-                    "{name}: p99 latency was {own}, compared with {quiet} in the steady state"
+                    "{name}: p99 latency was {p99}, compared with {baseline} in the steady state"
                 ));
             }
         }
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn limits_are_inclusive() {
-        let quiet = row("quiet", 0, 0, 5);
-        let table = |moving: Row| Table(vec![quiet.clone(), moving, row("quiet", 0, 0, 7)]);
+        let baseline = row("quiet", 0, 0, 5);
+        let table = |moving: Row| Table(vec![baseline.clone(), moving, row("quiet", 0, 0, 7)]);
 
         assert!(table(row("busy", 3, 0, 21)).broken().is_empty());
         assert_eq!(table(row("busy", 4, 0, 21)).broken().len(), 1);

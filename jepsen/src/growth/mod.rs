@@ -158,25 +158,25 @@ impl GrowthResult {
 
 impl Run<'_> {
     async fn execute(&mut self, directory: &Path) -> anyhow::Result<()> {
-        self.store().await?;
-        self.begin(directory).await?;
+        self.preload_data().await?;
+        self.start_workloads(directory).await?;
         self.run_steady_state("one node").await;
         let add = |number| StagedChange::Add { node: node_name(number) };
         let remove = |number| StagedChange::Remove { node: node_name(number) };
-        self.change("grow from one node to three", vec![add(2), add(3)]).await?;
+        self.apply_change("grow from one node to three", vec![add(2), add(3)]).await?;
         self.run_steady_state("three nodes").await;
-        self.change("grow from three nodes to six", vec![add(4), add(5), add(6)]).await?;
+        self.apply_change("grow from three nodes to six", vec![add(4), add(5), add(6)]).await?;
         self.run_steady_state("six nodes").await;
         self.kill(4).await?;
         let replace = StagedChange::Replace { node: node_name(4), by: node_name(7) };
-        self.change("replace the killed node", vec![replace]).await?;
-        self.change("remove three nodes", vec![remove(1), remove(2), remove(5)]).await?;
+        self.apply_change("replace the killed node", vec![replace]).await?;
+        self.apply_change("remove three nodes", vec![remove(1), remove(2), remove(5)]).await?;
         self.run_steady_state("three remaining nodes").await;
-        self.end().await
+        self.finish_workloads().await
     }
 
     /// Preloads the data that the membership changes will move.
-    async fn store(&mut self) -> anyhow::Result<()> {
+    async fn preload_data(&mut self) -> anyhow::Result<()> {
         Workload::Register.make_bucket(&self.cluster, &self.client, preload::BUCKET).await?;
         let began = self.clock.monotonic();
         self.config.stock.fill(&self.client, &self.endpoints()).await?;
@@ -186,7 +186,7 @@ impl Run<'_> {
     }
 
     /// Starts the clients of all workloads.
-    async fn begin(&mut self, directory: &Path) -> anyhow::Result<()> {
+    async fn start_workloads(&mut self, directory: &Path) -> anyhow::Result<()> {
         for (workload, bucket) in WORKLOADS {
             workload.make_bucket(&self.cluster, &self.client, bucket).await?;
             let path = directory.join(format!("{bucket}.jsonl"));
@@ -283,7 +283,7 @@ impl Run<'_> {
     }
 
     /// Applies a membership change and waits until the rebalance completes.
-    async fn change(&mut self, name: &str, changes: Vec<StagedChange>) -> anyhow::Result<()> {
+    async fn apply_change(&mut self, name: &str, changes: Vec<StagedChange>) -> anyhow::Result<()> {
         let from = self.now();
         let gateway = self.cluster.members().first().copied().unwrap_or(1);
         let (operator, before) = (Arc::clone(&self.operator), self.cluster.members().to_vec());
@@ -315,7 +315,7 @@ impl Run<'_> {
     }
 
     /// Stops all clients and performs the final reads.
-    async fn end(&mut self) -> anyhow::Result<()> {
+    async fn finish_workloads(&mut self) -> anyhow::Result<()> {
         for running in &mut self.workloads {
             running.context.stop();
             for client in running.clients.drain(..) {

@@ -92,8 +92,8 @@ impl<'a> Nemesis<'a> {
         for (at, index, step) in steps(schedule) {
             self.clock.sleep_until(began + at).await;
             let event = &schedule.events[index];
-            let taken = self.run_step(index, event, step).await;
-            taken.with_context(|| format!("cannot inject or heal fault {}", event.fault))?;
+            let step_result = self.run_step(index, event, step).await;
+            step_result.with_context(|| format!("cannot inject or heal fault {}", event.fault))?;
             self.restart_exited()?;
         }
         Ok(self.result)
@@ -167,12 +167,15 @@ impl<'a> Nemesis<'a> {
             }
             Fault::BitFlips { node, flips, seed } => {
                 self.kill(&[*node])?;
-                record_damage(effect, flip_bits(&self.testbed.segments(*node)?, *flips, *seed)?);
+                record_corruption(
+                    effect,
+                    flip_bits(&self.testbed.segments(*node)?, *flips, *seed)?,
+                );
                 self.start(*node)?;
             }
             Fault::Truncate { node, seed } => {
                 self.kill(&[*node])?;
-                record_damage(effect, truncate(&self.testbed.segments(*node)?, *seed)?);
+                record_corruption(effect, truncate(&self.testbed.segments(*node)?, *seed)?);
                 self.start(*node)?;
             }
             Fault::FullDisk { node } => {
@@ -224,14 +227,14 @@ impl<'a> Nemesis<'a> {
             }
             Fault::Links { .. } => {
                 effect.count = packets.lost + packets.doubled + packets.held + packets.damaged;
-                for (what, count) in [
+                for (name, count) in [
                     ("packets", packets.packets),
                     ("lost", packets.lost),
                     ("doubled", packets.doubled),
                     ("held", packets.held),
                     ("damaged", packets.damaged),
                 ] {
-                    effect.note(what, count);
+                    effect.note(name, count);
                 }
             }
             Fault::Pause { nodes } => {
@@ -336,20 +339,20 @@ impl<'a> Nemesis<'a> {
     }
 }
 
-fn record_damage(effect: &mut Effect, damage: Corruption) {
-    effect.count = damage.count;
-    effect.note("files", damage.files);
-    effect.note("bytes of all files", damage.total_bytes);
+fn record_corruption(effect: &mut Effect, corruption: Corruption) {
+    effect.count = corruption.count;
+    effect.note("files", corruption.files);
+    effect.note("bytes of all files", corruption.total_bytes);
 }
 
 /// Returns the largest measured offset that confirms a clock fault, or 0. For a jump, a reading
 /// must be close to `expected_ms`. For drift, any reading of at least [`MIN_OFFSET_MS`] counts.
 fn confirmed_offset(readings: &[i64], expected_ms: Option<i64>) -> u64 {
-    let is_off = |reading: &i64| match expected_ms {
+    let confirms_fault = |reading: &i64| match expected_ms {
         Some(expected) => reading.abs_diff(expected) <= expected.unsigned_abs() / 2,
         None => reading.unsigned_abs() >= MIN_OFFSET_MS,
     };
-    readings.iter().copied().filter(is_off).map(i64::unsigned_abs).max().unwrap_or_default()
+    readings.iter().copied().filter(confirms_fault).map(i64::unsigned_abs).max().unwrap_or_default()
 }
 
 fn steps(schedule: &Schedule) -> Vec<(Duration, usize, Step)> {

@@ -95,12 +95,12 @@ impl Lane {
         }
         let mut at = INITIAL_DELAY;
         // Every kind is used once, in random order, before any kind repeats.
-        let mut turns = Vec::new();
+        let mut pending_kinds = Vec::new();
         loop {
-            if turns.is_empty() {
-                turns = kinds.to_vec();
+            if pending_kinds.is_empty() {
+                pending_kinds = kinds.to_vec();
             }
-            let kind = turns.swap_remove(random_index(self.next(), turns.len()));
+            let kind = pending_kinds.swap_remove(random_index(self.next(), pending_kinds.len()));
             let duration = self.millis(if kind.changes_members() { CHANGE_MS } else { FAULT_MS });
             if at + duration > span && !events.is_empty() {
                 return events;
@@ -116,8 +116,8 @@ impl Lane {
         self.rng_state
     }
 
-    fn millis(&mut self, (least, more): (u64, u64)) -> Duration {
-        Duration::from_millis(least + self.next() % more)
+    fn millis(&mut self, (min, spread): (u64, u64)) -> Duration {
+        Duration::from_millis(min + self.next() % spread)
     }
 
     fn node(&mut self) -> usize {
@@ -134,8 +134,8 @@ impl Lane {
         order
     }
 
-    fn random_nodes(&mut self, least: usize, most: usize) -> Vec<usize> {
-        let count = least + random_index(self.next(), most.saturating_sub(least) + 1);
+    fn random_nodes(&mut self, min: usize, max: usize) -> Vec<usize> {
+        let count = min + random_index(self.next(), max.saturating_sub(min) + 1);
         let mut nodes = self.shuffled();
         nodes.truncate(count);
         nodes.sort_unstable();
@@ -315,13 +315,13 @@ mod tests {
     fn data_is_destroyed_at_one_node_only() {
         for seed in 0..50 {
             let schedule = Schedule::draw(&Kind::all(), 5, SPAN * 4, seed);
-            let struck = schedule.events.iter().filter_map(|event| match &event.fault {
+            let targets = schedule.events.iter().filter_map(|event| match &event.fault {
                 Fault::BitFlips { node, .. } | Fault::Truncate { node, .. } => Some(*node),
                 Fault::Wipe { node } => Some(*node),
                 Fault::Members { lost, .. } => *lost,
                 _ => None,
             });
-            assert!(struck.collect::<BTreeSet<_>>().len() <= 1);
+            assert!(targets.collect::<BTreeSet<_>>().len() <= 1);
         }
     }
 

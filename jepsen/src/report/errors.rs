@@ -9,7 +9,7 @@ use crate::history::Kind;
 pub use crate::aliases::report_errors::*;
 
 /// Maximum number of groups. The least frequent errors are merged into one group.
-const KINDS_MAX: usize = 16;
+const GROUPS_MAX: usize = 16;
 
 /// Maximum length of a group's message in characters.
 const LENGTH_MAX: usize = 100;
@@ -35,13 +35,13 @@ pub struct ErrorGroup {
 /// Groups all unserved calls by error, most frequent first.
 #[must_use]
 pub fn group_errors(calls: &[Call<'_>]) -> Vec<ErrorGroup> {
-    let mut kinds: BTreeMap<(String, bool), ErrorGroup> = BTreeMap::new();
+    let mut groups: BTreeMap<(String, bool), ErrorGroup> = BTreeMap::new();
     for call in calls.iter().filter(|call| !call.was_served()) {
         let error = call.end.and_then(|end| end.error.as_deref());
         let none = if call.end.is_some() { "no reason given" } else { "no response" };
         let what = normalize(error.unwrap_or(none));
         let outcome = call.outcome();
-        let group = kinds.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {
+        let group = groups.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {
             let (functions, nodes) = (BTreeSet::new(), BTreeSet::new());
             ErrorGroup { what, outcome, count: 0, functions, nodes }
         });
@@ -49,10 +49,10 @@ pub fn group_errors(calls: &[Call<'_>]) -> Vec<ErrorGroup> {
         group.functions.insert(call.f().to_owned());
         group.nodes.extend(call.begin.node);
     }
-    let mut sorted: Vec<ErrorGroup> = kinds.into_values().collect();
+    let mut sorted: Vec<ErrorGroup> = groups.into_values().collect();
     sorted.sort_by_key(|group| std::cmp::Reverse(group.count));
-    if sorted.len() > KINDS_MAX {
-        let rest = sorted.split_off(KINDS_MAX - 1);
+    if sorted.len() > GROUPS_MAX {
+        let rest = sorted.split_off(GROUPS_MAX - 1);
         sorted.push(ErrorGroup {
             what: format!("{} other kinds", rest.len()),
             outcome: Kind::Info,

@@ -166,12 +166,12 @@ fn sides(details: &Value, known: &BTreeSet<usize>) -> Vec<Vec<usize>> {
         known.iter().copied().chain(cut.iter().flat_map(|(from, to)| [*from, *to])).collect();
     let mut sides: Vec<Vec<usize>> = Vec::new();
     for node in &nodes {
-        let ours = sides.iter_mut().find(|side| {
+        let own_side = sides.iter_mut().find(|side| {
             side.iter().any(|other| {
                 reaches(*node, *other, &nodes, &cut) && reaches(*other, *node, &nodes, &cut)
             })
         });
-        match ours {
+        match own_side {
             Some(side) => side.push(*node),
             None => sides.push(vec![*node]),
         }
@@ -211,13 +211,13 @@ mod tests {
         let halves =
             json!({"links": [[1, 3], [3, 1], [1, 4], [4, 1], [2, 3], [3, 2], [2, 4], [4, 2]]});
         let bridge = json!({"links": [[1, 3], [3, 1], [1, 4], [4, 1]]});
-        let deaf = json!({"links": [[2, 1], [3, 1], [4, 1]]});
-        let bad = json!({"links": [[1, 2], [2, 1]], "loss_thousandths": 300});
+        let one_way = json!({"links": [[2, 1], [3, 1], [4, 1]]});
+        let lossy = json!({"links": [[1, 2], [2, 1]], "loss_thousandths": 300});
 
         assert_eq!(sides(&halves, &known), [vec![1, 2], vec![3, 4]]);
         assert!(sides(&bridge, &known).is_empty());
-        assert_eq!(sides(&deaf, &known), [vec![1], vec![2, 3, 4]]);
-        assert!(sides(&bad, &BTreeSet::from([1, 2])).is_empty());
+        assert_eq!(sides(&one_way, &known), [vec![1], vec![2, 3, 4]]);
+        assert!(sides(&lossy, &BTreeSet::from([1, 2])).is_empty());
         assert_eq!(sides(&json!({"sides": [[1], [2, 3]]}), &known), [vec![1], vec![2, 3]]);
     }
 }

@@ -80,7 +80,7 @@ impl Report {
             total.count(call);
         }
         let faults = faults(entries);
-        let strikes = (1..)
+        let fault_summaries = (1..)
             .zip(&faults)
             .map(|(number, fault)| FaultSummary::of(number, fault, &calls))
             .collect();
@@ -92,7 +92,7 @@ impl Report {
             processes: processes.len(),
             total,
             verdicts,
-            strikes,
+            strikes: fault_summaries,
             series: Series::of(&calls, begins, ends),
             functions: functions(&calls),
             mishaps: errors::group_errors(&calls),

@@ -47,8 +47,8 @@ impl Counts {
     /// Returns the percentage of calls served, or `None` if there were no calls.
     #[must_use]
     pub fn percent(&self) -> Option<f64> {
-        let asked = self.asked();
-        (asked > 0).then(|| 100.0 * ratio(self.served, asked))
+        let total = self.asked();
+        (total > 0).then(|| 100.0 * ratio(self.served, total))
     }
 
     /// Formats the percentage served. The value is rounded down, so 100 % means all calls.

@@ -59,12 +59,12 @@ fn summary(report: &Report) -> Vec<String> {
     lines
 }
 
-/// Builds a section of at most `most` lines plus a title. If lines are omitted, the last line gives
+/// Builds a section of at most `lines_max` lines plus a title. If lines are omitted, the last line gives
 /// their number.
-fn section(title: &str, mut lines: Vec<String>, most: usize) -> Vec<String> {
-    if lines.len() > most {
-        let left = lines.len() + 1 - most;
-        lines.truncate(most - 1);
+fn section(title: &str, mut lines: Vec<String>, lines_max: usize) -> Vec<String> {
+    if lines.len() > lines_max {
+        let left = lines.len() + 1 - lines_max;
+        lines.truncate(lines_max - 1);
         lines.push(format!("  and {left} more"));
     }
     if !lines.is_empty() {
@@ -163,11 +163,11 @@ fn fault_line(report: &Report, per_column: usize) -> String {
     let time = |column: usize| report.begins + report.series.begin_of(column * per_column);
     (0..columns)
         .map(|column| {
-            let lasts = |fault: &&FaultSummary| {
+            let is_active = |fault: &&FaultSummary| {
                 fault.begins < time(column + 1)
                     && fault.ends.is_none_or(|ends| ends >= time(column))
             };
-            match report.strikes.iter().filter(lasts).count() {
+            match report.strikes.iter().filter(is_active).count() {
                 0 => ' ',
                 1 => '-',
                 _ => '=',
@@ -178,17 +178,17 @@ fn fault_line(report: &Report, per_column: usize) -> String {
 
 /// Returns the bar character for a fraction from 0 to 1. Only the value 1 yields a full bar.
 fn bar(share: f64) -> char {
-    let place = BARS.iter().zip(1_u32..).find(|(_, eighth)| share < f64::from(*eighth) / 7.0);
-    place.map_or('█', |(bar, _)| *bar)
+    let found = BARS.iter().zip(1_u32..).find(|(_, eighth)| share < f64::from(*eighth) / 7.0);
+    found.map_or('█', |(bar, _)| *bar)
 }
 
 fn latency(report: &Report) -> Vec<String> {
     let line = |(name, (counts, times)): (&String, &(Counts, Option<Quantiles>))| {
         let times =
             times.map(|times| [times.half, times.p95, times.p99, times.most].map(format_duration));
-        let [half, p95, p99, most] = times.unwrap_or_default();
+        let [p50, p95, p99, max] = times.unwrap_or_default();
         let served = count(counts.served);
-        format!("  {name:<14}{served:>9} {half:>8} {p95:>8} {p99:>8} {most:>8}")
+        format!("  {name:<14}{served:>9} {p50:>8} {p95:>8} {p99:>8} {max:>8}")
     };
     let title = format!(
         "{:<16}{:>9} {:>8} {:>8} {:>8} {:>8}",
@@ -201,14 +201,14 @@ fn latency(report: &Report) -> Vec<String> {
         .chunks(per_column(report))
         .map(|steps| steps.iter().flatten().map(|times| times.p99).max().unwrap_or(0))
         .collect();
-    let most = slowest.iter().copied().max().unwrap_or(0);
-    if most > 0 {
-        let share = |nanos: u64| super::seconds(nanos) / super::seconds(most);
+    let max = slowest.iter().copied().max().unwrap_or(0);
+    if max > 0 {
+        let share = |nanos: u64| super::seconds(nanos) / super::seconds(max);
         let bars: String = slowest
             .iter()
             .map(|nanos| if *nanos == 0 { '.' } else { bar(share(*nanos) * 0.999) })
             .collect();
-        lines.push(format!("  p99 {:>7} |{bars}|", format_duration(most)));
+        lines.push(format!("  p99 {:>7} |{bars}|", format_duration(max)));
     }
     lines
 }

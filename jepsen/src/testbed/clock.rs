@@ -33,13 +33,13 @@ pub fn faketime_library() -> Option<PathBuf> {
 impl ClockSource {
     /// Returns the environment variables for the node whose home directory is `home`.
     pub(super) fn variables(&self, home: &Path) -> anyhow::Result<Vec<(String, String)>> {
-        let Self::Set(faketime_library) = self else { return Ok(Vec::new()) };
+        let Self::Set(library) = self else { return Ok(Vec::new()) };
         set(home, 0, 100)?;
         let file = home.join(FILE);
         // The monotonic clock is not faked, because deadlines use it and an operator cannot set it.
         // Caching is disabled so that a jump takes effect immediately.
         let variables = [
-            ("LD_PRELOAD", faketime_library.display().to_string()),
+            ("LD_PRELOAD", library.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
             ("DONT_FAKE_MONOTONIC", "1".to_owned()),
             ("FAKETIME_NO_CACHE", "1".to_owned()),

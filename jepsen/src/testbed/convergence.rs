@@ -28,15 +28,15 @@ pub async fn await_convergence(
     timeout: Duration,
 ) -> anyhow::Result<Duration> {
     let began = clock.monotonic();
-    let mut started = false;
+    let mut repair_started = false;
     loop {
-        let remaining_work = match remaining_work(cluster, probe, &mut started).await {
+        let pending = match remaining_work(cluster, probe, &mut repair_started).await {
             Ok(None) => return Ok(clock.monotonic().since(began)),
-            Ok(Some(remaining_work)) => remaining_work,
+            Ok(Some(pending)) => pending,
             Err(error) => format!("{error:#}"),
         };
         if clock.monotonic().since(began) > timeout {
-            bail!("the cluster did not converge within {timeout:?}: {remaining_work}");
+            bail!("the cluster did not converge within {timeout:?}: {pending}");
         }
         clock.sleep(Duration::from_millis(500)).await;
     }
@@ -45,7 +45,7 @@ pub async fn await_convergence(
 async fn remaining_work(
     cluster: &Cluster,
     probe: &Client,
-    repairing: &mut bool,
+    repair_started: &mut bool,
 ) -> anyhow::Result<Option<String>> {
     let hints: HintsReport = query_first_member(cluster, probe, "/v1/hints").await?;
     if !hints.unheard.is_empty() {
@@ -55,9 +55,9 @@ async fn remaining_work(
         let hints: Vec<String> = hints.hints.iter().map(|hint| format!("{hint:?}")).collect();
         return Ok(Some(format!("undelivered hints: {}", hints.join("; "))));
     }
-    if !*repairing {
+    if !*repair_started {
         cluster.command(&["repair", "start"])?;
-        *repairing = true;
+        *repair_started = true;
     }
     let repair: RepairReport = query_first_member(cluster, probe, "/v1/repair").await?;
     let done = repair.run.as_ref().map_or(0, |run| run.done);
@@ -65,7 +65,8 @@ async fn remaining_work(
     let missing = repair.redundancy.rows_missing;
     if done < all || repair.redundancy.proven < all || missing > 0 {
         let unverified = repair.unproven.iter().take(3);
-        let unverified: Vec<String> = unverified.map(|what| format!("{what:?}")).collect();
+        let unverified: Vec<String> =
+            unverified.map(|partition| format!("{partition:?}")).collect();
         return Ok(Some(format!(
             "{done} of {all} partitions are verified; rows with missing data: {missing}; \
              unresponsive nodes: {:?}; unverified: {}",

@@ -83,9 +83,9 @@ mod tests {
 
     #[test]
     fn addresses_are_parsed_from_ipv4_packets() {
-        let ends_of = addresses(&packet(17, b"x"));
+        let parsed = addresses(&packet(17, b"x"));
 
-        assert_eq!(ends_of, Some((Ipv4Addr::new(10, 77, 0, 1), Ipv4Addr::new(10, 77, 0, 2))));
+        assert_eq!(parsed, Some((Ipv4Addr::new(10, 77, 0, 1), Ipv4Addr::new(10, 77, 0, 2))));
         assert_eq!(addresses(&[0x60; 40]), None);
         assert_eq!(addresses(&[0x45; 19]), None);
     }

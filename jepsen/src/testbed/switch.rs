@@ -271,7 +271,7 @@ impl Shared {
                 Ok(Ok(length)) => self.forward(from, &buffer[..length]),
                 // The device was removed.
                 Ok(Err(_)) => return,
-                Err(_nothing_there) => {}
+                Err(_would_block) => {}
             }
         }
     }
@@ -298,10 +298,10 @@ impl Shared {
                 self.write_to(to, packet);
                 return;
             };
-            let rngs = rules.rngs.entry((from, to));
-            let rngs = rngs.or_insert_with(|| LinkRng::of(self.seed, from, to));
+            let rng = rules.rngs.entry((from, to));
+            let rng = rng.or_insert_with(|| LinkRng::of(self.seed, from, to));
             let is_dropped = quality.drops_tcp && packet::is_tcp(packet);
-            let deliveries = if is_dropped { Vec::new() } else { quality.deliveries(rngs) };
+            let deliveries = if is_dropped { Vec::new() } else { quality.deliveries(rng) };
             let stats = rules.stats((from, to));
             stats.lost += u64::from(deliveries.is_empty());
             stats.doubled += u64::from(deliveries.len() > 1);

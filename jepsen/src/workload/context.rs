@@ -121,8 +121,8 @@ impl WorkloadContext {
     /// Retires a generation of key `number`, so that clients use the next generation.
     pub(super) fn retire_generation(&self, number: u64, generation: u64) {
         let mut generations = self.generations.lock();
-        let now = generations.entry(number).or_default();
-        *now = (*now).max(generation + 1);
+        let current = generations.entry(number).or_default();
+        *current = (*current).max(generation + 1);
     }
 
     /// Returns the history that records all operations.
@@ -133,12 +133,12 @@ impl WorkloadContext {
 
     pub(super) fn count(&self, kind: Kind, error: Option<&str>) {
         let mut counts = self.counts.lock();
-        let answered =
+        let is_served =
             error.is_some_and(|error| error.starts_with(CONDITION) || error.starts_with(RACE));
         match kind {
             Kind::Invoke => {}
             Kind::Ok => counts.served += 1,
-            Kind::Fail if answered => counts.served += 1,
+            Kind::Fail if is_served => counts.served += 1,
             Kind::Fail | Kind::Info => {
                 counts.refused += 1;
                 counts.example = error.map(str::to_owned);

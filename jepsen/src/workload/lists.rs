@@ -6,12 +6,12 @@ use crate::content::BodySizes;
 
 /// Number of key prefixes. Each listing covers one prefix, because full listings would keep
 /// growing.
-const SLICES: u64 = 16;
+const PREFIXES: u64 = 16;
 
 pub(super) async fn step(worker: &mut Worker, node: usize) {
-    let slice = worker.draw(SLICES);
+    let prefix_number = worker.draw(PREFIXES);
     if worker.draw(100) < 35 {
-        let prefix = format!("l{slice:02}/");
+        let prefix = format!("l{prefix_number:02}/");
         let at = Target { node, bucket: worker.bucket(), key: &prefix };
         let keys = worker.list(at).await.unwrap_or_default();
         let index = usize::try_from(worker.draw(keys.len() as u64)).unwrap_or_default();
@@ -20,7 +20,7 @@ pub(super) async fn step(worker: &mut Worker, node: usize) {
         }
         return;
     }
-    let key = format!("l{slice:02}/{:06}", worker.draw(1_000_000));
+    let key = format!("l{prefix_number:02}/{:06}", worker.draw(1_000_000));
     let at = Target { node, bucket: worker.bucket(), key: &key };
     worker.put(at, BodySizes::Small).await;
     if worker.draw(5) == 0 {

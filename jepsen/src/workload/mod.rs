@@ -199,7 +199,7 @@ impl Workload {
             Self::Creators => creators::read_all(worker, node).await,
             Self::Counter => worker.read_counters(node).await,
             Self::List => lists::read_all(worker, node).await,
-            Self::Set => worker.read_set(node).await,
+            Self::Set => worker.read_sets(node).await,
             Self::Multipart => worker.read_uploads(node).await,
             Self::Siblings => siblings::read_all(worker, node).await,
             Self::KvRegister => kv_registers::read_all(worker, node).await,

@@ -21,7 +21,7 @@ impl Worker {
         }
     }
 
-    pub(super) async fn read_set(&mut self, node: usize) {
+    pub(super) async fn read_sets(&mut self, node: usize) {
         for number in 0..SETS {
             let set = format!("set{number}");
             self.read_one_set(Target { node, bucket: self.bucket(), key: &set }).await;

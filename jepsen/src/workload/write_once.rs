@@ -48,13 +48,13 @@ async fn write(worker: &mut Worker, node: usize, number: u64) {
     worker.put(Target { node, bucket: worker.bucket(), key: &key(number) }, BodySizes::Kept).await;
 }
 
-/// Reads all objects through `node` at the bucket's level, and also at level `other` if it is set.
-pub(super) async fn read_all(worker: &mut Worker, node: usize, other: Option<&str>) {
+/// Reads all objects through `node` at the bucket's level, and also at level `extra_level` if it is set.
+pub(super) async fn read_all(worker: &mut Worker, node: usize, extra_level: Option<&str>) {
     for number in 0..worker.ground().write_once_count() {
         let at = Target { node, bucket: worker.bucket(), key: &key(number) };
         worker.get(at, BodySizes::Kept, None).await;
-        if other.is_some() {
-            worker.get(at, BodySizes::Kept, other).await;
+        if extra_level.is_some() {
+            worker.get(at, BodySizes::Kept, extra_level).await;
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct MemberTracker {
     /// them.
     abandoned: Mutex<BTreeSet<NodeId>>,
     /// The number of operator actions so far.
-    operators: Mutex<u64>,
+    operator_actions: Mutex<u64>,
 }
 
 impl Cluster {
@@ -66,8 +66,8 @@ impl Cluster {
     /// while down.
     #[must_use]
     pub fn remaining(&self) -> Vec<NodeId> {
-        let (members, given_up) = (self.members(), self.given_up());
-        let remains = |node: &NodeId| members.contains(node) || !given_up.contains(node);
+        let (members, abandoned) = (self.members(), self.given_up());
+        let remains = |node: &NodeId| members.contains(node) || !abandoned.contains(node);
         self.world.nodes().into_iter().filter(remains).collect()
     }
 
@@ -96,9 +96,9 @@ impl Cluster {
     /// the trace.
     pub(super) fn change_members(&self, fault: Fault) {
         let number = {
-            let mut operators = self.member_tracker.operators.lock();
-            *operators += 1;
-            *operators
+            let mut operator_actions = self.member_tracker.operator_actions.lock();
+            *operator_actions += 1;
+            *operator_actions
         };
         let running: Vec<Arc<Node>> =
             self.members().into_iter().filter_map(|member| self.node(member)).collect();
@@ -123,13 +123,13 @@ impl Cluster {
 
     /// Retargets `fault` at nodes to which it currently applies, if there are any.
     fn retarget(&self, fault: Fault) -> Fault {
-        let (members, given_up) = (self.members(), self.given_up());
+        let (members, abandoned) = (self.members(), self.given_up());
         let all = self.world.nodes();
         let next = |from: NodeId, is_candidate: &dyn Fn(&NodeId) -> bool| {
             let (before, after) = all.split_at(all.partition_point(|node| *node < from));
             after.iter().chain(before).copied().find(is_candidate).unwrap_or(from)
         };
-        let is_new = |node: &NodeId| !members.contains(node) && !given_up.contains(node);
+        let is_new = |node: &NodeId| !members.contains(node) && !abandoned.contains(node);
         let is_member = |node: &NodeId| members.contains(node);
         match fault.kind {
             Kind::Join => Fault { node: next(fault.node, &is_new), ..fault },

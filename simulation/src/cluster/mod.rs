@@ -212,14 +212,14 @@ impl Cluster {
     /// crashed first. Startup is complete when [`Cluster::node`] returns the node.
     pub fn start(self: &Arc<Self>, node: NodeId) {
         self.crash(node);
-        let (Some(dependencies), Some(sim)) = (self.next_boot_storage(node), self.world.boot(node))
+        let (Some(storage), Some(sim)) = (self.next_boot_storage(node), self.world.boot(node))
         else {
             return;
         };
         let cluster = Arc::clone(self);
         let tasks = Arc::clone(&sim.tasks);
         let start = async move {
-            match cluster.start_node(&sim, dependencies).await {
+            match cluster.start_node(&sim, storage).await {
                 Ok(node) => cluster.on_started(&node, &sim),
                 Err(error) => cluster.on_start_failed(sim.node, &error),
             }
@@ -232,9 +232,9 @@ impl Cluster {
         self.world.crash(node);
         let crashed_nodes = std::mem::take(&mut *self.crashed_nodes.lock());
         drop(crashed_nodes);
-        let ended = self.machines.lock().get_mut(&node).and_then(|machine| machine.node.take());
+        let crashed = self.machines.lock().get_mut(&node).and_then(|machine| machine.node.take());
         // The node is dropped outside the lock.
-        drop(ended);
+        drop(crashed);
     }
 
     /// Crashes a node and erases its disks. On its next start, the node rejoins the cluster under
@@ -251,14 +251,19 @@ impl Cluster {
         // identity from its peers.
         machine.recover_storage(boot_seed, Power::steady());
         let directory: Arc<dyn Disk> = Arc::new(machine.disk.clone());
-        let known = Identity::peek(&directory)?.context("the machine was never started")?;
+        let old_identity = Identity::peek(&directory)?.context("the machine was never started")?;
         let mut disk = *node.as_bytes();
         disk[8..].copy_from_slice(&boot_seed.0.to_le_bytes());
-        let cluster = known.cluster.context("the node has not joined a cluster yet")?;
+        let cluster = old_identity.cluster.context("the node has not joined a cluster yet")?;
         // No peer can know a later liveness timestamp than the one on the node's own disk.
         let alive = LivenessMarkerStore::open(Arc::new(machine.meta.clone()))?.last();
-        let member =
-            FormerMember { cluster, node, boot: known.boot, alive, liveness: Liveness::Down };
+        let member = FormerMember {
+            cluster,
+            node,
+            boot: old_identity.boot,
+            alive,
+            liveness: Liveness::Down,
+        };
         let boots = machine.boots;
         let identity = Identity::re_entering(&member, DiskId::from_bytes(disk));
         *machine = Machine::with_identity(identity, self.options.bays)?;
@@ -307,10 +312,10 @@ impl Cluster {
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let foundation = StoredState::lay(dependencies).await?;
-        sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn FrameMetadata>);
-        let keeping = self.options.code.map(RedundancyScheme::Coded);
-        let class = keeping.map(|keeping| (StorageClass::Standard, keeping));
+        let stored_state = StoredState::lay(dependencies).await?;
+        sim.transport.link_facts(Arc::clone(&stored_state.site) as Arc<dyn FrameMetadata>);
+        let scheme = self.options.code.map(RedundancyScheme::Coded);
+        let class = scheme.map(|scheme| (StorageClass::Standard, scheme));
         let settings = NodeSettings {
             name: format!("machine-{}", sim.address.ip()),
             zone: Zone::new("simulated"),
@@ -330,7 +335,7 @@ impl Cluster {
             upkeep: self.options.upkeep,
             collection: self.options.collection,
         };
-        Node::start(settings, foundation, sim.transport.clone(), sim.gossip.clone()).await
+        Node::start(settings, stored_state, sim.transport.clone(), sim.gossip.clone()).await
     }
 
     fn capacity(&self, node: NodeId) -> ByteCount {
@@ -409,10 +414,10 @@ impl Cluster {
         if let Some(machine) = self.machines.lock().get_mut(&node) {
             machine.meta = MemMeta::holding(rows, machine.power.clone());
             let directory: Arc<dyn Disk> = Arc::new(machine.disk.clone());
-            if let Ok(Some(known)) = Identity::peek(&directory)
-                && known.outdated
+            if let Ok(Some(identity)) = Identity::peek(&directory)
+                && identity.outdated
             {
-                let _if_power_is_on = Identity { outdated: false, ..known }.save(&directory);
+                let _if_power_is_on = Identity { outdated: false, ..identity }.save(&directory);
             }
         }
     }

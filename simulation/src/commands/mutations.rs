@@ -123,14 +123,14 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
 
 fn verify(entry: &Entry) -> anyhow::Result<Detection> {
     match entry.finder {
-        Detector::Seeds(search) => verify_seeds(entry.mutation, search),
+        Detector::Seeds(range) => verify_seeds(entry.mutation, range),
         Detector::Test(test) => verify_test(entry.mutation, test),
     }
 }
 
 /// Runs seeds until one detects the bug.
-fn verify_seeds(mutation: Mutation, search: SeedRange) -> anyhow::Result<Detection> {
-    let SeedRange { scenario, first, last, seconds } = search;
+fn verify_seeds(mutation: Mutation, range: SeedRange) -> anyhow::Result<Detection> {
+    let SeedRange { scenario, first, last, seconds } = range;
     let (name, started) = (mutation.name(), Instant::now());
     for seed in first..=last {
         let verdict = mutations::evaluate(mutation, Trial { scenario, seed, seconds })?;

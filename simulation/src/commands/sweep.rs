@@ -110,7 +110,7 @@ fn add(sums: &mut Counts, counts: &Counts) {
 /// Formats counters as a comma-separated list.
 pub(super) fn format_counts(counts: &Counts) -> String {
     let entries: Vec<String> =
-        counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
+        counts.iter().map(|(name, count)| format!("{name} {count}")).collect();
     entries.join(", ")
 }
 

@@ -194,9 +194,9 @@ impl SimNetwork {
         direction: Direction,
         bytes: usize,
     ) -> Result<(), NotDelivered> {
-        crate::io_counters::count(|done| {
-            done.messages += 1;
-            done.bytes_sent += bytes as u64;
+        crate::io_counters::count(|counters| {
+            counters.messages += 1;
+            counters.bytes_sent += bytes as u64;
         });
         let (from, to) = connection.ends(direction);
         let mut pause = self.options.retransmit;
@@ -236,14 +236,19 @@ impl SimNetwork {
 
     /// Returns the layout version and HLC timestamp that the node at this endpoint puts in a frame
     /// header.
-    pub(super) fn facts_out(&self, end: Endpoint) -> Option<(u64, u64)> {
-        Some(self.running(end)?.facts?.outgoing())
+    pub(super) fn outgoing_frame_metadata(&self, end: Endpoint) -> Option<(u64, u64)> {
+        Some(self.running(end)?.frame_metadata?.outgoing())
     }
 
     /// Passes a frame header to the node at this endpoint.
-    pub(super) fn facts_in(&self, end: Endpoint, peer: NodeId, facts: Option<(u64, u64)>) {
-        let reader = self.running(end).and_then(|running| running.facts);
-        if let (Some(reader), Some((layout_version, hybrid_time))) = (reader, facts) {
+    pub(super) fn deliver_frame_metadata(
+        &self,
+        end: Endpoint,
+        peer: NodeId,
+        metadata: Option<(u64, u64)>,
+    ) {
+        let reader = self.running(end).and_then(|running| running.frame_metadata);
+        if let (Some(reader), Some((layout_version, hybrid_time))) = (reader, metadata) {
             reader.incoming(peer, layout_version, hybrid_time);
         }
     }

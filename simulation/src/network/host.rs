@@ -15,7 +15,7 @@ pub(super) struct RunningNode {
     pub(super) clock: SimClock,
     pub(super) tasks: SimTasks,
     pub(super) handler: Option<Arc<dyn Handler>>,
-    pub(super) facts: Option<Arc<dyn FrameMetadata>>,
+    pub(super) frame_metadata: Option<Arc<dyn FrameMetadata>>,
 }
 
 pub(super) struct Host {
@@ -33,7 +33,8 @@ impl Host {
     pub(super) fn boot(&mut self, clock: SimClock, tasks: SimTasks) -> u64 {
         self.boots += 1;
         let boot = self.boots;
-        self.running = Some(RunningNode { boot, clock, tasks, handler: None, facts: None });
+        self.running =
+            Some(RunningNode { boot, clock, tasks, handler: None, frame_metadata: None });
         boot
     }
 }

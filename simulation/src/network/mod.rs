@@ -156,11 +156,11 @@ impl SimNetwork {
     /// after the idle timeout.
     pub fn crash(self: &Arc<Self>, node: NodeId) {
         if self.take_down(node) {
-            let orphans = self.connections_of(node);
+            let connections = self.connections_of(node);
             let network = Arc::clone(self);
             let wait = async move {
                 network.time.sleep(network.options.idle_timeout).await;
-                for connection in orphans {
+                for connection in connections {
                     connection.close("the peer fell silent");
                 }
             };

@@ -64,7 +64,7 @@ struct InFlightRequest {
     direction: Direction,
     service: ServiceId,
     request: Message,
-    facts: Option<(u64, u64)>,
+    frame_metadata: Option<(u64, u64)>,
     timeout: Duration,
 }
 
@@ -80,13 +80,12 @@ impl SimTransport {
     }
 
     /// Installs the component that writes and reads the metadata in frame headers.
-    pub fn link_facts(&self, facts: Arc<dyn FrameMetadata>) {
+    pub fn link_facts(&self, frame_metadata: Arc<dyn FrameMetadata>) {
         let mut state = self.network.state.lock();
-        let running =
-            state.hosts.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
+        let running = state.hosts.get_mut(&self.own.node).and_then(|host| host.running.as_mut());
         let replaced = running
             .filter(|running| running.boot == self.own.boot)
-            .and_then(|running| running.facts.replace(facts));
+            .and_then(|running| running.frame_metadata.replace(frame_metadata));
         drop(state);
         drop(replaced);
     }
@@ -214,14 +213,14 @@ impl Transport for SimTransport {
         let result = match self.connect(peer, deadline).await {
             Ok(connection) => {
                 let (sender, response) = oneshot::channel();
-                let facts = self.network.facts_out(self.own);
+                let frame_metadata = self.network.outgoing_frame_metadata(self.own);
                 let timeout = deadline.since(self.clock.monotonic());
                 let in_flight = InFlightRequest {
                     connection: Arc::clone(&connection),
                     direction: connection.direction_from(self.own),
                     service,
                     request,
-                    facts,
+                    frame_metadata,
                     timeout,
                 };
                 let deliver = Arc::clone(&self.network).deliver(in_flight, sender);
@@ -295,8 +294,7 @@ impl Transport for SimTransport {
 
     fn serve(&self, handler: Arc<dyn Handler>) {
         let mut state = self.network.state.lock();
-        let running =
-            state.hosts.get_mut(&self.own.node).and_then(|station| station.running.as_mut());
+        let running = state.hosts.get_mut(&self.own.node).and_then(|host| host.running.as_mut());
         let replaced = running
             .filter(|running| running.boot == self.own.boot)
             .and_then(|running| running.handler.replace(handler));
@@ -349,7 +347,7 @@ impl SimNetwork {
         let Some(running) = self.running(peer) else {
             return;
         };
-        self.facts_in(peer, caller.node, in_flight.facts);
+        self.deliver_frame_metadata(peer, caller.node, in_flight.frame_metadata);
         let response = match handle(&running, caller.node, in_flight).await {
             Some(response) => response.and_then(check_size),
             // The handler panicked. The peer is still running, so it reports the failure.
@@ -358,13 +356,13 @@ impl SimNetwork {
             }
             None => return,
         };
-        let facts = self.facts_out(peer);
+        let frame_metadata = self.outgoing_frame_metadata(peer);
         let bytes = response.as_ref().map_or(0, message_size);
         if self.transmit(&connection, direction.reversed(), bytes).await.is_err() {
             return;
         }
         self.trace_arrival(&connection, direction.reversed(), service, outcome(&response));
-        self.facts_in(caller, peer.node, facts);
+        self.deliver_frame_metadata(caller, peer.node, frame_metadata);
         // The caller may have stopped waiting.
         drop(sender.send(response));
     }

@@ -158,15 +158,15 @@ async fn wait_for_convergence(cluster: &Arc<Cluster>, state: &State) -> anyhow::
 
 async fn check_buckets(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let nodes = cluster.all_up(Duration::from_secs(30)).await?;
-    let known: Vec<BTreeMap<BucketId, Arc<BucketRecord>>> = nodes
+    let views: Vec<BTreeMap<BucketId, Arc<BucketRecord>>> = nodes
         .iter()
         .map(|node| node.directory.buckets().into_iter().map(|b| (b.id, b)).collect())
         .collect();
     let ids = |buckets: &BTreeMap<BucketId, _>| buckets.keys().copied().collect::<Vec<_>>();
-    if let Some(other) = known.iter().find(|other| ids(other) != ids(&known[0])) {
+    if let Some(other) = views.iter().find(|other| ids(other) != ids(&views[0])) {
         return Err(anyhow!(
             "members disagree on the set of buckets: {:?} and {:?}",
-            known[0],
+            views[0],
             other
         ));
     }
@@ -179,15 +179,14 @@ async fn check_buckets(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<
         (required.map(pair).collect(), failed.map(pair).collect())
     };
     for (number, id) in required {
-        let bucket = known[0].get(&id).ok_or_else(|| {
+        let bucket = views[0].get(&id).ok_or_else(|| {
             anyhow!("I2: object {number} was acknowledged, but its bucket was deleted")
         })?;
-        let findings = nodes[0].catalog.head_object(bucket, &key(number)?, None).await;
-        findings
-            .map_err(|error| anyhow!("I2: cannot read acknowledged object {number}: {error}"))?;
+        let result = nodes[0].catalog.head_object(bucket, &key(number)?, None).await;
+        result.map_err(|error| anyhow!("I2: cannot read acknowledged object {number}: {error}"))?;
     }
     for (number, id) in failed {
-        let Some(bucket) = known[0].get(&id) else { continue };
+        let Some(bucket) = views[0].get(&id) else { continue };
         match nodes[0].catalog.head_object(bucket, &key(number)?, None).await {
             Err(CatalogError::NoSuchKey) => {}
             Ok(_) => {

@@ -60,8 +60,8 @@ impl SharedPhase {
     }
 
     /// Advances to a phase.
-    pub fn enter(&self, stage: Phase) {
-        *self.0.lock() = stage;
+    pub fn enter(&self, phase: Phase) {
+        *self.0.lock() = phase;
     }
 }
 
@@ -132,16 +132,16 @@ async fn create_bucket(
         settings,
         ..CreateBucket::new(name, owner, level)
     };
-    let mut last = String::new();
+    let mut last_error = String::new();
     for _ in 0..50 {
         match first.directory.create_bucket(request.clone()).await {
             Ok(_) => return Ok(()),
             // Gossip may not report all nodes as up yet.
-            Err(error) => last = error.to_string(),
+            Err(error) => last_error = error.to_string(),
         }
         cluster.world().time().sleep(Duration::from_millis(200)).await;
     }
-    Err(anyhow!("cannot create bucket '{bucket}': {last}"))
+    Err(anyhow!("cannot create bucket '{bucket}': {last_error}"))
 }
 
 /// Runs the fault schedule. Links may still be partitioned and machines may still be down
@@ -149,8 +149,8 @@ async fn create_bucket(
 pub async fn inject_faults(cluster: &Arc<Cluster>, plan: &Plan) {
     cluster.set_mains(plan.mains);
     {
-        let machines: &dyn FaultTarget = cluster;
-        let faults = faults::run_schedule(cluster.world(), &plan.faults, machines);
+        let target: &dyn FaultTarget = cluster;
+        let faults = faults::run_schedule(cluster.world(), &plan.faults, target);
         let _ended = select(std::pin::pin!(faults), std::pin::pin!(cluster.tend())).await;
     }
     cluster.set_mains(PowerMode::Steady);
@@ -172,15 +172,15 @@ pub fn heal_core(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Vec<NodeId>
     }
     let rest: Vec<NodeId> = members.into_iter().filter(|node| !core.contains(node)).collect();
     faults::isolate_nodes(cluster.world(), &rest);
-    let machines: &dyn FaultTarget = cluster;
-    faults::heal(cluster.world(), &core, machines);
+    let target: &dyn FaultTarget = cluster;
+    faults::heal(cluster.world(), &core, target);
     core
 }
 
 /// Heals all machines and links.
 pub fn heal_all(cluster: &Arc<Cluster>) {
-    let machines: &dyn FaultTarget = cluster;
-    faults::heal(cluster.world(), &cluster.world().nodes(), machines);
+    let target: &dyn FaultTarget = cluster;
+    faults::heal(cluster.world(), &cluster.world().nodes(), target);
 }
 
 /// Heals all faults and waits for the last membership change to complete. Does nothing if the plan

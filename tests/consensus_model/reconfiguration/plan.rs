@@ -137,19 +137,19 @@ impl Plan {
     }
 
     /// Builds the proposal for an epoch with these replicas, given the previous assignments.
-    pub(crate) fn places(
+    pub(crate) fn proposed_replicas(
         &self,
         replicas: &[u8],
         before: &ReplicaAssignments,
     ) -> Vec<ProposedReplica> {
-        let place = |name: &u8| {
+        let proposed_replica = |name: &u8| {
             let id = node(name & !WIPED);
             match before.seat(id).is_some() && name & WIPED == 0 {
                 true => ProposedReplica::Kept(id),
                 false => ProposedReplica::Given { node: id, disk: disk(*name) },
             }
         };
-        replicas.iter().map(place).collect()
+        replicas.iter().map(proposed_replica).collect()
     }
 
     /// Returns the number of nodes in the plan.
@@ -162,8 +162,8 @@ impl Plan {
 
 /// Returns every minimal majority of this many replicas, as bit masks in which bit 0 is node 1.
 pub(crate) fn majorities(replicas: usize) -> Vec<u8> {
-    let least = |set: &u8| set.count_ones() as usize == majority(replicas);
-    (0..1 << replicas).filter(least).collect()
+    let is_minimal = |set: &u8| set.count_ones() as usize == majority(replicas);
+    (0..1 << replicas).filter(is_minimal).collect()
 }
 
 /// Returns the ID of a node's first disk, or of its replacement if `name` includes [`WIPED`].
@@ -182,10 +182,10 @@ pub(crate) const fn epoch_after(assignments: &ReplicaAssignments, nonce: u8) -> 
 /// Returns assignments that remove several replicas at once, bypassing the rules.
 pub(crate) fn forced(before: &ReplicaAssignments, replicas: &[u8]) -> ReplicaAssignments {
     let epoch = epoch_after(before, PROPOSER_NONCES[0]);
-    let kept = |name: &u8| before.seat(node(*name)).copied();
+    let assignment_of = |name: &u8| before.seat(node(*name)).copied();
     ReplicaAssignments {
         epoch,
-        owners: replicas.iter().filter_map(kept).collect(),
+        owners: replicas.iter().filter_map(assignment_of).collect(),
         before: before.owners.clone(),
         leaving: before.leaving.clone(),
     }

@@ -41,14 +41,14 @@ pub(crate) fn larger_plans() -> Vec<Plan> {
         if plan.sloppy || plan.watermark.is_some() {
             return Plan { slow: true, ..plan };
         }
-        let acts = if plan.operations.len() > 1 {
+        let operations = if plan.operations.len() > 1 {
             plan.operations.clone()
         } else {
             competing_writes().to_vec()
         };
-        let held = majorities(plan.replicas[0].len());
-        let brings = plan.transfers.max(BackgroundTransfers::Handoffs);
-        Plan { slow: true, operations: acts, initial_holders: held, transfers: brings, ..plan }
+        let holders = majorities(plan.replicas[0].len());
+        let transfers = plan.transfers.max(BackgroundTransfers::Handoffs);
+        Plan { slow: true, operations, initial_holders: holders, transfers, ..plan }
     };
     plans().into_iter().map(larger).collect()
 }
@@ -61,7 +61,7 @@ fn with_riskiest_holders(plan: Plan) -> Plan {
 
 fn one_change() -> Vec<Plan> {
     let moved: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4]];
-    let plan = |name, acts: &[PlannedOperation]| Plan::new(name, moved, acts);
+    let plan = |name, operations: &[PlannedOperation]| Plan::new(name, moved, operations);
     let (ahead, late) = (swap(1, 3).at((5, 5)), blind(2).at((3, 3)));
     let again = [during(1, late.with_retry()), during(0, swap(2, 3).at((5, 5)).reaching(0b101))];
     vec![
@@ -174,7 +174,7 @@ fn other_replica_counts() -> Vec<Plan> {
 /// Returns plans in which data remains on former replicas or fallback nodes.
 fn former_replicas() -> Vec<Plan> {
     let moved: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4]];
-    let plan = |name, acts: &[PlannedOperation]| Plan::new(name, moved, acts);
+    let plan = |name, operations: &[PlannedOperation]| Plan::new(name, moved, operations);
     vec![
         Plan {
             drops: true,

@@ -74,13 +74,13 @@ struct Client {
     stage: Stage,
     attempts: u8,
     /// The requests that are still in flight.
-    sent: Vec<Sent>,
+    sent: Vec<InFlightRequest>,
 }
 
 /// An in-flight request of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sent {
-    asked: AcceptorRequest<Content>,
+struct InFlightRequest {
+    request_message: AcceptorRequest<Content>,
     /// The request's epoch, as an index into [`ModelState::assignments`].
     epoch: usize,
     /// A bit mask of the nodes that have not received the request yet.
@@ -161,16 +161,16 @@ pub(crate) enum Action {
     Purge(usize),
 }
 
-fn bit(place: usize) -> u8 {
-    1 << place
+fn bit(index: usize) -> u8 {
+    1 << index
 }
 
-fn place(of: NodeId) -> usize {
+fn node_index(of: NodeId) -> usize {
     usize::from(of.as_bytes()[0]) - 1
 }
 
-fn each(mask: u8) -> impl Iterator<Item = usize> {
-    (0..8).filter(move |place| mask & bit(*place) != 0)
+fn set_bits(mask: u8) -> impl Iterator<Item = usize> {
+    (0..8).filter(move |index| mask & bit(*index) != 0)
 }
 
 impl Plan {
@@ -199,7 +199,7 @@ impl Plan {
         self.replicas[0].iter().any(|name| disk(*name) == at.replica.disk())
     }
 
-    fn ground(&self, at: &Node) -> PartitionVoteState {
+    fn vote_state(&self, at: &Node) -> PartitionVoteState {
         let memory = if self.counts(at) { VoteMemory::Whole } else { VoteMemory::Lost };
         let electorate = at.replica.seats().number();
         PartitionVoteState { electorate, memory, fence: at.fence, purged: at.purged }
@@ -234,14 +234,18 @@ impl Plan {
         let next = match self.has_fault(Fault::SeveralLeave) {
             true => forced(now, self.replicas.last()?),
             false => {
-                let places = self.places(replicas, now);
-                now.next(&places, &progress, epoch_after(now, PROPOSER_NONCES[0])).ok()?
+                let proposed = self.proposed_replicas(replicas, now);
+                now.next(&proposed, &progress, epoch_after(now, PROPOSER_NONCES[0])).ok()?
             }
         };
         let rival = self.rival.as_ref().filter(|_| at + 1 == self.replicas.len());
         let rival = rival.and_then(|replicas| {
-            now.next(&self.places(replicas, now), &progress, epoch_after(now, PROPOSER_NONCES[1]))
-                .ok()
+            now.next(
+                &self.proposed_replicas(replicas, now),
+                &progress,
+                epoch_after(now, PROPOSER_NONCES[1]),
+            )
+            .ok()
         });
         state.assignments.push(Arc::new(next));
         state.decided += 1;
@@ -270,12 +274,12 @@ impl Plan {
         let assignments = Arc::clone(&state.assignments[state.clients[op].epoch]);
         let client = Arc::make_mut(&mut state.clients[op]);
         match step {
-            Step::Send(asked) => {
+            Step::Send(request_message) => {
                 let replicas =
-                    assignments.owners.iter().map(|assignment| bit(place(assignment.node)));
+                    assignments.owners.iter().map(|assignment| bit(node_index(assignment.node)));
                 let reach = planned.reach & !self.dead;
-                let pending = replicas.fold(0, |mask, owner| mask | owner) & reach;
-                client.sent.push(Sent { asked, epoch: client.epoch, pending });
+                let pending = replicas.fold(0, |mask, replica| mask | replica) & reach;
+                client.sent.push(InFlightRequest { request_message, epoch: client.epoch, pending });
             }
             Step::Done(outcome) => client.stage = Stage::Finished(outcome),
             Step::Wait => {}
@@ -315,18 +319,19 @@ impl Plan {
     fn deliver(&self, state: &mut ModelState, op: usize, sent: usize, to: usize) -> Option<()> {
         let client = Arc::make_mut(&mut state.clients[op]);
         client.sent[sent].pending &= !bit(to);
-        let Sent { asked, epoch, .. } = client.sent[sent].clone();
-        let is_heard = epoch == client.epoch;
+        let InFlightRequest { request_message, epoch, .. } = client.sent[sent].clone();
+        let is_current_epoch = epoch == client.epoch;
         let assignments = Arc::clone(&state.assignments[epoch]);
         let before = Arc::clone(&state.nodes[to]);
         let at = Arc::make_mut(&mut state.nodes[to]);
         follow(at, &assignments);
-        let mut ground = self.ground(at);
+        let mut vote_state = self.vote_state(at);
         if !at.replica.serves(assignments.epoch) {
             match self.fault {
                 Some(Fault::OldEpochServed) => {
-                    let electorate = asked.electorate;
-                    ground = PartitionVoteState { electorate, memory: VoteMemory::Whole, ..ground };
+                    let electorate = request_message.electorate;
+                    vote_state =
+                        PartitionVoteState { electorate, memory: VoteMemory::Whole, ..vote_state };
                 }
                 // The acceptor rejects the request itself, because the configuration numbers
                 // differ.
@@ -335,16 +340,17 @@ impl Plan {
             }
         }
         // A joining replica stores the value but abstains from voting.
-        let answer = at.acceptor.handle(&self.rules(), &ground, asked).into_answer();
-        let refused = matches!(answer, AcceptorResponse::Refused(_));
-        if refused && !self.delivers_rejections {
+        let response =
+            at.acceptor.handle(&self.rules(), &vote_state, request_message).into_answer();
+        let rejected = matches!(response, AcceptorResponse::Refused(_));
+        if rejected && !self.delivers_rejections {
             return (at.acceptor != before.acceptor).then_some(());
         }
         let client = Arc::make_mut(&mut state.clients[op]);
         if let Stage::Running(coordinator) = &mut client.stage
-            && is_heard
+            && is_current_epoch
         {
-            let step = coordinator.handle(node(to as u8 + 1), answer);
+            let step = coordinator.handle(node(to as u8 + 1), response);
             self.execute_step(state, op, step);
         }
         Some(())
@@ -358,7 +364,10 @@ impl Plan {
         follow(&mut source, &assignments);
         let counted = source.replica.counted_before()
             || self.has_fault(Fault::MergeFromNewcomer)
-                && assignments.before.iter().any(|assignment| place(assignment.node) == pair.from);
+                && assignments
+                    .before
+                    .iter()
+                    .any(|assignment| node_index(assignment.node) == pair.from);
         if !source.replica.serves(assignments.epoch) || !counted {
             return None;
         }
@@ -393,13 +402,14 @@ impl Plan {
             return self.renew(state, epoch);
         }
         let at = Arc::make_mut(&mut state.nodes[to]);
-        let silent = self.has_fault(Fault::PromisesLeftBehind) && !voted
+        let skips_promise = self.has_fault(Fault::PromisesLeftBehind) && !voted
             || self.has_fault(Fault::PromisesUnproven) && voted;
-        if !silent {
+        if !skips_promise {
             let request = Request::Prepare { ballot: source.acceptor.promised(), inquiry: None };
-            let asked = AcceptorRequest { electorate: assignments.number(), request };
-            let ground = PartitionVoteState { memory: VoteMemory::Whole, ..self.ground(at) };
-            at.acceptor.handle(&self.rules(), &ground, asked);
+            let request_message = AcceptorRequest { electorate: assignments.number(), request };
+            let vote_state =
+                PartitionVoteState { memory: VoteMemory::Whole, ..self.vote_state(at) };
+            at.acceptor.handle(&self.rules(), &vote_state, request_message);
         }
         at.replica.merge(source.replica.node());
         Some(())
@@ -417,15 +427,15 @@ impl Plan {
                 at.acceptor = Acceptor::default();
             }
         }
-        let outlived = source.purged < at.purged && old(source.accepted(), at.purged);
+        let is_already_purged = source.purged < at.purged && old(source.accepted(), at.purged);
         let Some(held) = source.acceptor.accepted() else { return true };
-        if outlived || source.accepted() <= at.accepted() {
+        if is_already_purged || source.accepted() <= at.accepted() {
             return true;
         }
         let request = Request::Accept { ballot: held.ballot, cell: held.cell.clone() };
         let electorate = at.replica.seats().number();
-        let (ground, rules) = (self.ground(at), self.rules());
-        at.acceptor.handle(&rules, &ground, AcceptorRequest { electorate, request });
+        let (vote_state, rules) = (self.vote_state(at), self.rules());
+        at.acceptor.handle(&rules, &vote_state, AcceptorRequest { electorate, request });
         at.accepted() == source.accepted()
     }
 
@@ -439,19 +449,21 @@ impl Plan {
         let mut coordinator: Coordinator =
             Proposer::new(self.rules(), id, Intent::Renew, electorate);
         let mut step = coordinator.prepare(own);
-        while let Step::Send(asked) = step {
+        while let Step::Send(request_message) = step {
             step = Step::Wait;
             for assignment in &assignments.owners {
-                let to = place(assignment.node);
+                let to = node_index(assignment.node);
                 let at = Arc::make_mut(&mut state.nodes[to]);
                 follow(at, &assignments);
                 if self.dead & bit(to) != 0 || !at.replica.serves(assignments.epoch) {
                     continue;
                 }
-                let ground = self.ground(at);
-                let answer =
-                    at.acceptor.handle(&self.rules(), &ground, asked.clone()).into_answer();
-                match coordinator.handle(assignment.node, answer) {
+                let vote_state = self.vote_state(at);
+                let response = at
+                    .acceptor
+                    .handle(&self.rules(), &vote_state, request_message.clone())
+                    .into_answer();
+                match coordinator.handle(assignment.node, response) {
                     Step::Wait => {}
                     next => step = next,
                 }
@@ -478,30 +490,34 @@ impl Plan {
         Some(())
     }
 
-    fn drop_copy(&self, state: &mut ModelState, name: usize) -> Option<()> {
+    fn drop_former_replica(&self, state: &mut ModelState, name: usize) -> Option<()> {
         let assignments = Arc::clone(&state.assignments[state.decided - 1]);
-        let mut leaver = (*state.nodes[name]).clone();
-        follow(&mut leaver, &assignments);
+        let mut former_replica = (*state.nodes[name]).clone();
+        follow(&mut former_replica, &assignments);
         let counts = |at: &&Arc<Node>| at.replica.serves(assignments.epoch) && self.counts(at);
         let counting = state.nodes.iter().filter(counts).map(|at| at.replica.node()).collect();
-        let merged_by = each(leaver.merged_by).map(|place| node(place as u8 + 1)).collect();
-        let may = leaver.replica.may_drop(&counting, &merged_by)
-            || leaver.replica.worth() == ReplicaStatus::Spare
+        let merged_by =
+            set_bits(former_replica.merged_by).map(|index| node(index as u8 + 1)).collect();
+        let may = former_replica.replica.may_drop(&counting, &merged_by)
+            || former_replica.replica.worth() == ReplicaStatus::Spare
                 && self.has_fault(Fault::DropBeforeProof);
         if !may {
             return None;
         }
-        let held = leaver.accepted();
+        let held = former_replica.accepted();
         let has = |at: &&Arc<Node>| {
             assignments.seat(at.replica.node()).is_some() && at.accepted() >= held
         };
         if state.nodes.iter().filter(has).count() < majority(assignments.owners.len()) {
             state.violation = Some(Violation::Dropped);
         }
-        let left = Arc::new(assignments.without_copy_of(leaver.replica.node()));
-        let replica =
-            ReplicaState::empty(leaver.replica.node(), leaver.replica.disk(), (*left).clone());
-        state.nodes[name] = Arc::new(fresh(replica));
+        let left = Arc::new(assignments.without_copy_of(former_replica.replica.node()));
+        let replica = ReplicaState::empty(
+            former_replica.replica.node(),
+            former_replica.replica.disk(),
+            (*left).clone(),
+        );
+        state.nodes[name] = Arc::new(empty_node(replica));
         let last = state.decided - 1;
         state.assignments[last] = left;
         Some(())
@@ -512,14 +528,14 @@ impl Plan {
     fn agree(&self, state: &mut ModelState, epoch: usize, watermark: HybridTime) -> Option<()> {
         let assignments = &state.assignments[epoch];
         let mut values = BTreeSet::new();
-        for owner in
-            assignments.owners.iter().map(|assignment| &state.nodes[place(assignment.node)])
+        for replica in
+            assignments.owners.iter().map(|assignment| &state.nodes[node_index(assignment.node)])
         {
-            let takes_part = owner.replica.serves(assignments.epoch) && self.counts(owner);
-            if owner.fence < watermark || !takes_part {
+            let takes_part = replica.replica.serves(assignments.epoch) && self.counts(replica);
+            if replica.fence < watermark || !takes_part {
                 return None;
             }
-            values.insert(owner.accepted().filter(|held| held.time <= watermark));
+            values.insert(replica.accepted().filter(|held| held.time <= watermark));
         }
         state.agreed = Some(epoch);
         (values.len() == 1).then_some(())
@@ -547,7 +563,7 @@ impl Plan {
         Some(())
     }
 
-    fn act(&self, state: &mut ModelState, action: Action) -> Option<()> {
+    fn apply_action(&self, state: &mut ModelState, action: Action) -> Option<()> {
         match action {
             Action::Decide => self.decide(state),
             Action::Begin { op, epoch } => {
@@ -564,11 +580,12 @@ impl Plan {
                 let id = node(name as u8 + 1);
                 let again = self.has_fault(Fault::EmptiedJoinsAgain);
                 let disk = disk((name as u8 + 1) | if again { 0 } else { WIPED });
-                state.nodes[name] = Arc::new(fresh(ReplicaState::empty(id, disk, assignments)));
+                state.nodes[name] =
+                    Arc::new(empty_node(ReplicaState::empty(id, disk, assignments)));
                 state.wiped = Some(name as u8 + 1);
                 Some(())
             }
-            Action::Drop(name) => self.drop_copy(state, name),
+            Action::Drop(name) => self.drop_former_replica(state, name),
             Action::Fence(name) => {
                 let watermark = HybridTime(self.watermark?);
                 Arc::make_mut(&mut state.nodes[name]).fence = watermark;
@@ -580,21 +597,21 @@ impl Plan {
     }
 
     fn op_actions(&self, state: &ModelState, op: usize, actions: &mut Vec<Action>) {
-        let (client, act) = (&state.clients[op], &self.operations[op]);
+        let (client, planned) = (&state.clients[op], &self.operations[op]);
         if matches!(client.stage, Stage::Waiting) {
             let finished =
                 |earlier: usize| matches!(state.clients[earlier].stage, Stage::Finished(_));
-            if act.op.after.is_none_or(finished) {
-                let epochs = act.epochs.0..=act.epochs.1.min(state.assignments.len() - 1);
+            if planned.op.after.is_none_or(finished) {
+                let epochs = planned.epochs.0..=planned.epochs.1.min(state.assignments.len() - 1);
                 actions.extend(epochs.map(|epoch| Action::Begin { op, epoch }));
             }
         }
         let is_running = matches!(client.stage, Stage::Running(_));
-        if is_running && act.follows_epochs && client.epoch + 1 < state.decided {
+        if is_running && planned.follows_epochs && client.epoch + 1 < state.decided {
             actions.push(Action::FollowEpoch { op });
         }
         for (sent, request) in client.sent.iter().enumerate() {
-            actions.extend(each(request.pending).map(|to| Action::Deliver { op, sent, to }));
+            actions.extend(set_bits(request.pending).map(|to| Action::Deliver { op, sent, to }));
         }
     }
 
@@ -606,18 +623,22 @@ impl Plan {
                 self.settles && epoch + 1 == state.decided && self.replicas.len() > state.decided;
             let learns = |to: &usize| {
                 let at = &state.nodes[*to];
-                let given = assignments.newcomers().any(|assignment| place(assignment.node) == *to);
+                let is_joining =
+                    assignments.newcomers().any(|assignment| node_index(assignment.node) == *to);
                 let settled = at.replica.serves(assignments.epoch) && at.replica.is_settled();
-                waited_for && !settled || given && !self.counts_in(at, assignments)
+                waited_for && !settled || is_joining && !self.counts_in(at, assignments)
             };
             let alive = |at: &usize| self.dead & bit(*at) == 0;
-            let replicas =
-                assignments.owners.iter().map(|assignment| place(assignment.node)).filter(alive);
+            let replicas = assignments
+                .owners
+                .iter()
+                .map(|assignment| node_index(assignment.node))
+                .filter(alive);
             for to in replicas.filter(learns) {
                 let before = assignments
                     .before
                     .iter()
-                    .map(|assignment| place(assignment.node))
+                    .map(|assignment| node_index(assignment.node))
                     .filter(alive);
                 let pairs = before.filter(|from| *from != to).map(|from| Pair { to, from });
                 actions.extend(pairs.map(|pair| Action::SendSnapshot { pair, epoch }));
@@ -628,15 +649,17 @@ impl Plan {
     fn transfer_actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         let assignments = &state.assignments[state.decided - 1];
         for (from, source) in state.nodes.iter().enumerate() {
-            let spare = assignments.seat(source.replica.node()).is_none();
+            let is_unassigned = assignments.seat(source.replica.node()).is_none();
             if self.transfers == BackgroundTransfers::Nothing
-                || self.transfers == BackgroundTransfers::Handoffs && !spare
+                || self.transfers == BackgroundTransfers::Handoffs && !is_unassigned
             {
                 continue;
             }
-            for to in assignments.owners.iter().map(|assignment| place(assignment.node)) {
-                let news = source.accepted() > state.nodes[to].accepted();
-                if from != to && (news || spare && self.drops && source.merged_by & bit(to) == 0) {
+            for to in assignments.owners.iter().map(|assignment| node_index(assignment.node)) {
+                let is_newer = source.accepted() > state.nodes[to].accepted();
+                if from != to
+                    && (is_newer || is_unassigned && self.drops && source.merged_by & bit(to) == 0)
+                {
                     actions.push(Action::CopyValue(Pair { to, from }));
                 }
             }
@@ -647,11 +670,14 @@ impl Plan {
     fn drop_irrelevant_requests(&self, state: &mut ModelState) {
         for op in 0..state.clients.len() {
             let client = Arc::clone(&state.clients[op]);
-            let heard = self.delivers_rejections && !matches!(client.stage, Stage::Finished(_));
+            let awaits_rejection =
+                self.delivers_rejections && !matches!(client.stage, Stage::Finished(_));
             let mut sent = client.sent.clone();
             for request in &mut sent {
-                let useless = |to: &usize| !heard && self.is_useless(state, &client, request, *to);
-                let gone = each(request.pending).filter(useless).fold(0, |mask, to| mask | bit(to));
+                let useless =
+                    |to: &usize| !awaits_rejection && self.is_useless(state, &client, request, *to);
+                let gone =
+                    set_bits(request.pending).filter(useless).fold(0, |mask, to| mask | bit(to));
                 request.pending &= !gone;
             }
             sent.retain(|request| request.pending != 0);
@@ -661,21 +687,27 @@ impl Plan {
         }
     }
 
-    fn is_useless(&self, state: &ModelState, client: &Client, sent: &Sent, to: usize) -> bool {
+    fn is_useless(
+        &self,
+        state: &ModelState,
+        client: &Client,
+        sent: &InFlightRequest,
+        to: usize,
+    ) -> bool {
         let (assignments, at) = (&state.assignments[sent.epoch], &state.nodes[to]);
         let finished = matches!(client.stage, Stage::Finished(_));
         let late = at.replica.seats().epoch > assignments.epoch;
         let votes = at.replica.serves(assignments.epoch) && self.counts(at);
-        let behind = match &sent.asked.request {
+        let behind = match &sent.request_message.request {
             Request::Prepare { ballot, .. } => {
                 finished || votes && *ballot <= at.acceptor.promised()
             }
             Request::Accept { ballot, .. } => {
                 let held = Some(*ballot) == at.accepted();
                 // A duplicate accept is acknowledged again (R5).
-                let news = Some(*ballot) > at.accepted();
+                let is_newer = Some(*ballot) > at.accepted();
                 let late = votes && *ballot < at.acceptor.promised();
-                if held { finished } else { !news || late }
+                if held { finished } else { !is_newer || late }
             }
         };
         late && !self.has_fault(Fault::OldEpochServed) || behind
@@ -703,7 +735,7 @@ fn is_purged(held: &Accepted<Content>, watermark: HybridTime) -> bool {
     held.ballot.time <= watermark && held.cell.is_deleted()
 }
 
-fn fresh(replica: ReplicaState) -> Node {
+fn empty_node(replica: ReplicaState) -> Node {
     let none = HybridTime(0);
     Node { replica, acceptor: Acceptor::default(), fence: none, purged: none, merged_by: 0 }
 }
@@ -732,19 +764,19 @@ impl ModelState {
             result: ObservedResult::Applied,
             after: 0,
         };
-        let events = plan.operations.iter().zip(&self.clients).map(|(act, client)| {
+        let events = plan.operations.iter().zip(&self.clients).map(|(planned, client)| {
             let result = match &client.stage {
                 Stage::Finished(Outcome::Applied) => ObservedResult::Applied,
                 Stage::Finished(Outcome::Mismatch(seen) | Outcome::Read(seen)) => {
                     ObservedResult::Saw(number(seen.cell.content))
                 }
                 Stage::Waiting | Stage::Finished(Outcome::NotBegun) => ObservedResult::NoEffect,
-                _ if act.op.register_operation() == RegisterOperation::Read => {
+                _ if planned.op.register_operation() == RegisterOperation::Read => {
                     ObservedResult::NoEffect
                 }
                 _ => ObservedResult::Unknown,
             };
-            Event { operation: act.op.register_operation(), result, after: client.after }
+            Event { operation: planned.op.register_operation(), result, after: client.after }
         });
         let mut history: Vec<Event> = std::iter::once(first).chain(events).collect();
         let after = self.finished();
@@ -770,7 +802,7 @@ impl ModelState {
         for assignments in &self.assignments {
             let mut voters = Vec::new();
             for assignment in &assignments.owners {
-                let at = &self.nodes[place(assignment.node)];
+                let at = &self.nodes[node_index(assignment.node)];
                 if at.replica.seats().epoch <= assignments.epoch && plan.counts_in(at, assignments)
                 {
                     voters.push(at.acceptor.accepted().filter(|held| !is_purged(held, at.purged)));
@@ -778,7 +810,7 @@ impl ModelState {
             }
             let enough = majority(assignments.owners.len()) as u32;
             for set in (0_u8..1 << voters.len()).filter(|set| set.count_ones() == enough) {
-                let held = each(set).filter_map(|at| voters[at]);
+                let held = set_bits(set).filter_map(|at| voters[at]);
                 let greatest = held.max_by_key(|held| held.ballot);
                 found.insert(number(greatest.and_then(|held| held.cell.content)));
             }
@@ -790,7 +822,7 @@ impl ModelState {
     /// adopted that epoch now.
     fn can_make_progress(&self, plan: &Plan) -> bool {
         let assignments = &self.assignments[self.decided - 1];
-        let alive = |at: &&Arc<Node>| plan.dead & bit(place(at.replica.node())) == 0;
+        let alive = |at: &&Arc<Node>| plan.dead & bit(node_index(at.replica.node())) == 0;
         let mut sources = BTreeSet::new();
         for at in self.nodes.iter().filter(alive) {
             let mut replica = at.replica.clone();
@@ -800,9 +832,9 @@ impl ModelState {
             }
         }
         let counts = |at: &&Arc<Node>| {
-            let given =
+            let is_joining =
                 assignments.newcomers().any(|assignment| assignment.node == at.replica.node());
-            plan.counts_in(at, assignments) || given && assignments.is_enough(&sources)
+            plan.counts_in(at, assignments) || is_joining && assignments.is_enough(&sources)
         };
         let able = self.nodes.iter().filter(alive).filter(counts).count();
         able >= majority(assignments.owners.len())
@@ -811,9 +843,9 @@ impl ModelState {
     fn is_complete(&self, plan: &Plan) -> bool {
         let assignments = &self.assignments[self.decided - 1];
         self.decided == plan.replicas.len()
-            && assignments
-                .newcomers()
-                .all(|assignment| plan.counts_in(&self.nodes[place(assignment.node)], assignments))
+            && assignments.newcomers().all(|assignment| {
+                plan.counts_in(&self.nodes[node_index(assignment.node)], assignments)
+            })
     }
 }
 
@@ -833,14 +865,15 @@ impl Model for Plan {
                     Some(_) => ReplicaState::founding(id, disk, assignments.clone()),
                     None => ReplicaState::empty(id, disk, assignments.clone()),
                 };
-                let mut at = fresh(replica);
+                let mut at = empty_node(replica);
                 if held & bit(usize::from(name) - 1) != 0 {
                     let ballot = ballot(8, 1);
                     let lineage = Lineage::of_blind(OperationId::from_bytes([1; 16]), ballot);
                     let cell = RegisterValue { content: Some(Content(INITIAL_VALUE)), lineage };
                     let request = Request::Accept { ballot, cell };
-                    let asked = AcceptorRequest { electorate: assignments.number(), request };
-                    at.acceptor.handle(&self.rules(), &self.ground(&at), asked);
+                    let request_message =
+                        AcceptorRequest { electorate: assignments.number(), request };
+                    at.acceptor.handle(&self.rules(), &self.vote_state(&at), request_message);
                 }
                 Arc::new(at)
             };
@@ -865,8 +898,8 @@ impl Model for Plan {
         }
         if state.decided < self.replicas.len() {
             actions.push(Action::Decide);
-            let anew = self.replicas[state.decided].iter().find(|name| **name & WIPED != 0);
-            if let Some(name) = anew.filter(|_| state.wiped.is_none()) {
+            let wiped = self.replicas[state.decided].iter().find(|name| **name & WIPED != 0);
+            if let Some(name) = wiped.filter(|_| state.wiped.is_none()) {
                 actions.push(Action::Wipe(usize::from(name & !WIPED) - 1));
             }
         }
@@ -880,7 +913,7 @@ impl Model for Plan {
         self.transfer_actions(state, actions);
         if self.drops {
             let assignments = &state.assignments[state.decided - 1];
-            actions.extend(assignments.leaving.iter().map(|node| Action::Drop(place(*node))));
+            actions.extend(assignments.leaving.iter().map(|node| Action::Drop(node_index(*node))));
         }
         if let Some(watermark) = self.watermark.map(HybridTime) {
             for (name, at) in state.nodes.iter().enumerate() {
@@ -899,7 +932,7 @@ impl Model for Plan {
 
     fn next_state(&self, before: &ModelState, action: Action) -> Option<ModelState> {
         let mut state = before.clone();
-        self.act(&mut state, action)?;
+        self.apply_action(&mut state, action)?;
         self.drop_irrelevant_requests(&mut state);
         if state == *before {
             return None;

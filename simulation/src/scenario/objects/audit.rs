@@ -73,17 +73,17 @@ pub(super) async fn check_liveness(
 
 async fn probe(client: &Client, key: &Key) -> Result<(), CatalogError> {
     let bucket = client.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
-    let longest = if client.state.is_coded { 1_200_000 } else { 20_000 };
+    let longest = if client.state.is_erasure_coded { 1_200_000 } else { 20_000 };
     for length in [100, 2_000, longest] {
         client.put_with_length(&bucket, key, length, BodyEnd::Complete).await?;
         client.get(&bucket, key).await?;
     }
     client.delete(&bucket, key).await?;
     client.head(&bucket, key).await?;
-    client.list_all(&bucket, everything()).await
+    client.list_all(&bucket, list_request()).await
 }
 
-fn everything() -> ListObjects {
+fn list_request() -> ListObjects {
     ListObjects { max: 5, ..ListObjects::default() }
 }
 
@@ -106,9 +106,9 @@ pub(super) async fn converge(
         let bucket = bucket(client)?;
         let seen = read_all(client, state).await?;
         client
-            .list_all(&bucket, everything())
+            .list_all(&bucket, list_request())
             .await
-            .map_err(|error| failed(client, "list", &error))?;
+            .map_err(|error| request_error(client, "list", &error))?;
         if let Some(first) = &agreed {
             compare(state, first, &seen);
         }
@@ -166,8 +166,8 @@ pub(super) async fn wait_for_gc(cluster: &Arc<Cluster>, timeout: Duration) -> an
 async fn check_gc(node: &Node) -> anyhow::Result<()> {
     let rows = node.coordinator.replica().rows();
     let mut waiting = 0;
-    let everything = KeyRange { start: Vec::new(), end: None };
-    rows.meta().scan(Family::Unrefs, &everything, &mut |_, _| {
+    let all_keys = KeyRange { start: Vec::new(), end: None };
+    rows.meta().scan(Family::Unrefs, &all_keys, &mut |_, _| {
         waiting += 1;
         Visit::Next
     })?;
@@ -176,11 +176,11 @@ async fn check_gc(node: &Node) -> anyhow::Result<()> {
     }
     let mut after = None;
     loop {
-        let held = node.blobs.segments().held(after, 100).await?;
-        let Some(last) = held.last() else { return Ok(()) };
+        let stored = node.blobs.segments().held(after, 100).await?;
+        let Some(last) = stored.last() else { return Ok(()) };
         after = Some((last.extent, last.fragment));
-        for held in held {
-            check_extent_is_live(node, held.extent)?;
+        for stored in stored {
+            check_extent_is_live(node, stored.extent)?;
         }
     }
 }
@@ -192,9 +192,9 @@ fn check_extent_is_live(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
     let record = decode_format::<ExtentRecord>(&record)?;
     let row = extent_row(record.routing.into(), extent);
     let partition = row.partition(&*node.coordinator.layout()?);
-    let held = node.coordinator.replica().read(&row, partition, ReadDetail::Record)?.record;
-    let held = held.with_context(|| format!("extent {extent} has no row"))?;
-    if decode_format::<ExtentRow>(&held)?.state == ExtentState::Gone {
+    let row_bytes = node.coordinator.replica().read(&row, partition, ReadDetail::Record)?.record;
+    let row_bytes = row_bytes.with_context(|| format!("extent {extent} has no row"))?;
+    if decode_format::<ExtentRow>(&row_bytes)?.state == ExtentState::Gone {
         bail!("extent {extent} is deleted, but its data is still stored");
     }
     Ok(())
@@ -204,7 +204,7 @@ fn bucket(client: &Client) -> anyhow::Result<Arc<BucketRecord>> {
     client.node.directory.bucket(BUCKET).context("the bucket does not exist")
 }
 
-fn failed(client: &Client, operation: &str, error: &CatalogError) -> anyhow::Error {
+fn request_error(client: &Client, operation: &str, error: &CatalogError) -> anyhow::Error {
     anyhow!("{operation} via {} failed after healing: {error}", client.gateway.short())
 }
 
@@ -214,7 +214,7 @@ async fn read_all(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key
     let mut all = BTreeMap::new();
     for key in keys {
         let seen = client.get(&bucket, &key).await;
-        let seen = seen.map_err(|error| failed(client, &format!("get '{key}'"), &error))?;
+        let seen = seen.map_err(|error| request_error(client, &format!("get '{key}'"), &error))?;
         all.insert(key, seen);
     }
     Ok(all)

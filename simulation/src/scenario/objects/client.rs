@@ -108,7 +108,7 @@ impl Client {
     /// Picks a random length. The ranges cover inline, attached and extent storage.
     fn random_length(&self) -> usize {
         let (low, high) = match self.entropy.below(100) {
-            0..40 if self.state.is_coded => (400_000, 2_000_000),
+            0..40 if self.state.is_erasure_coded => (400_000, 2_000_000),
             0..4 => (0, 1),
             4..50 => (1, 512),
             50..80 => (513, 4_096),
@@ -272,9 +272,9 @@ impl Client {
         let result = self.node.catalog.head_object(bucket, key, None).await;
         self.check_error("head", &result);
         match result {
-            Ok((head, _)) => {
+            Ok((record, _)) => {
                 let span = Span { from, to: self.state.history.lock().tick() };
-                Ok(self.check_record(key, &head, span, "head"))
+                Ok(self.check_record(key, &record, span, "head"))
             }
             Err(CatalogError::NoSuchKey) => Ok(self.check_absent("head", key, from)),
             Err(error) => {
@@ -347,7 +347,7 @@ impl Client {
         let mut remaining = body.clone();
         for (number, length) in (1_u16..).zip(lengths) {
             let bytes = remaining.split_to(length);
-            if !self.part(bucket, key, (upload, write, number), bytes).await {
+            if !self.upload_part(bucket, key, (upload, write, number), bytes).await {
                 return self.abandon_upload(write);
             }
             let etag = hex_of(md5_of(write, number));
@@ -369,7 +369,7 @@ impl Client {
 
     /// Uploads one part, sometimes over an earlier part with other content, and checks that it is
     /// listed.
-    async fn part(
+    async fn upload_part(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -396,7 +396,7 @@ impl Client {
         }
         let request = ListParts { after: number - 1, max: 1 };
         if let Ok(page) = catalog.uploads().list_parts(bucket, key, upload, request).await {
-            let etag = page.parts.first().map(|part| part.etag.clone());
+            let etag = page.parts.first().map(|upload_part| upload_part.etag.clone());
             if etag != Some(hex_of(md5_of(write, number))) {
                 let description =
                     format!("I2: part {number} was acknowledged but is listed with ETag {etag:?}");

@@ -80,9 +80,12 @@ pub fn generate_erasure_plan(seed: Seed, span: Duration) -> Plan {
 /// Generates a plan for multi-disk machines, with either replication or erasure coding.
 #[must_use]
 pub fn generate_multi_disk_plan(seed: Seed, span: Duration) -> Plan {
-    let is_coded = seed.of("coded").happens(300);
-    let mut plan =
-        if is_coded { generate_erasure_plan(seed, span) } else { generate_plan(seed, span) };
+    let is_erasure_coded = seed.of("coded").happens(300);
+    let mut plan = if is_erasure_coded {
+        generate_erasure_plan(seed, span)
+    } else {
+        generate_plan(seed, span)
+    };
     plan.bays = crate::faults::pick(seed.of("bays"), &[2, 3]);
     // Every run has single-disk faults in addition to the random fault mix.
     let mix = FaultMix::of(MULTI_DISK, span / 4);
@@ -104,7 +107,7 @@ struct State {
     /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
     /// Whether large objects are erasure-coded.
-    is_coded: bool,
+    is_erasure_coded: bool,
     history: Mutex<History>,
 }
 
@@ -139,7 +142,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
         trace: Arc::clone(world.trace()),
         phase: SharedPhase::default(),
         may_be_full: plan.strikes(&[Kind::DiskFull]),
-        is_coded: plan.code.is_some(),
+        is_erasure_coded: plan.code.is_some(),
         history: Mutex::default(),
     });
     let cluster = phases::create_cluster(&world, plan, clients(&state, plan.clients))?;

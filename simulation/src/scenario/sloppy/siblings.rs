@@ -50,10 +50,10 @@ pub(super) struct SiblingLedger {
 }
 
 impl SiblingLedger {
-    fn begin(&mut self, key: &Key, request: WriteKind, observed: BTreeSet<u64>) -> u64 {
+    fn begin(&mut self, key: &Key, kind: WriteKind, observed: BTreeSet<u64>) -> u64 {
         let number = self.writes.len() as u64 + 1;
         let key = key.clone();
-        let deletes = request == WriteKind::Delete;
+        let deletes = kind == WriteKind::Delete;
         let record = WriteRecord { key, deletes, observed, acknowledged: false, failed: false };
         self.writes.insert(number, record);
         number

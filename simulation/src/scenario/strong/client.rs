@@ -126,9 +126,9 @@ impl Client {
     /// Issues every kind of request that a gateway must serve.
     pub(super) async fn probe(&self, key: &Key) -> Result<(), CatalogError> {
         let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
-        let same = |etag| WriteCondition::Matches(vec![etag]);
+        let if_match = |etag| WriteCondition::Matches(vec![etag]);
         let first = self.put(&bucket, key, WriteCondition::Always).await?;
-        let second = self.put(&bucket, key, same(first)).await?;
+        let second = self.put(&bucket, key, if_match(first)).await?;
         match self.put(&bucket, key, WriteCondition::Absent).await {
             Err(CatalogError::ConditionFailed) => {}
             Err(error) => return Err(error),
@@ -138,7 +138,7 @@ impl Client {
         }
         self.update_headers(&bucket, key).await?;
         self.get(&bucket, key).await?;
-        self.delete(&bucket, key, same(second)).await?;
+        self.delete(&bucket, key, if_match(second)).await?;
         self.put(&bucket, key, WriteCondition::Absent).await?;
         self.delete(&bucket, key, WriteCondition::Always).await?;
         self.head(&bucket, key).await?;
@@ -315,13 +315,13 @@ impl Client {
     ) -> Result<ReadResult, CatalogError> {
         let call = self.begin("get", key, CallSemantics::plain(RegisterActions::NOTHING));
         let result = self.node.catalog.get_object(bucket, key, None).await;
-        let nothing = ReadResult { record: None, body: None };
-        let seen = result.as_ref().map_or(nothing, |reader| self.identify(key, &reader.head));
-        self.state.history.lock().set_success_actions(call, seen.views());
+        let absent = ReadResult { record: None, body: None };
+        let seen = result.as_ref().map_or(absent, |reader| self.identify(key, &reader.head));
+        self.state.history.lock().set_success_actions(call, seen.read_actions());
         self.end("get", call, &result);
         let reader = match result {
             Ok(reader) => reader,
-            Err(CatalogError::NoSuchKey) => return Ok(nothing),
+            Err(CatalogError::NoSuchKey) => return Ok(absent),
             Err(error) => return Err(error),
         };
         let mut stream = reader.read(0..u64::MAX);
@@ -354,13 +354,13 @@ impl Client {
     ) -> Result<Option<ObjectRecord>, CatalogError> {
         let call = self.begin("head", key, CallSemantics::plain(RegisterActions::NOTHING));
         let result = self.node.catalog.head_object(bucket, key, None).await;
-        if let Ok((head, _)) = &result {
-            let views = self.identify(key, head).views();
-            self.state.history.lock().set_success_actions(call, views);
+        if let Ok((record, _)) = &result {
+            let read_actions = self.identify(key, record).read_actions();
+            self.state.history.lock().set_success_actions(call, read_actions);
         }
         self.end("head", call, &result);
         match result {
-            Ok((head, _)) => Ok(Some(head)),
+            Ok((record, _)) => Ok(Some(record)),
             Err(CatalogError::NoSuchKey) => Ok(None),
             Err(error) => Err(error),
         }
@@ -401,11 +401,11 @@ impl Client {
                     && page.next.as_ref().is_none_or(|next| key.as_bytes() <= &next[..])
             };
             for key in keys.iter().filter(in_range) {
-                let head = page.entries.iter().find_map(|entry| match entry {
-                    ListEntry::Object(head) if head.key == *key => Some(head),
+                let record = page.entries.iter().find_map(|entry| match entry {
+                    ListEntry::Object(record) if record.key == *key => Some(record),
                     _ => None,
                 });
-                let seen = head.and_then(|head| self.identify(key, head).record);
+                let seen = record.and_then(|record| self.identify(key, record).record);
                 self.state.history.lock().check_listed(key, seen, span);
             }
             self.record_operation("list", page.entries.len() as u64, "listed");
@@ -418,7 +418,7 @@ impl Client {
 }
 
 impl ReadResult {
-    fn views(self) -> RegisterActions {
+    fn read_actions(self) -> RegisterActions {
         RegisterActions {
             records: Some(Action::Read(self.record)),
             bodies: Some(Action::Read(self.body)),

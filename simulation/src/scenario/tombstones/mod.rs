@@ -198,8 +198,8 @@ async fn check_expected_state(
             let seen = expected.api.read(&node, &bucket, key).await;
             let seen =
                 seen.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
-            if let Some(fault) = expected.violation(&seen) {
-                state.record_violation(fault);
+            if let Some(violation) = expected.violation(&seen) {
+                state.record_violation(violation);
             }
         }
     }

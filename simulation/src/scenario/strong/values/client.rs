@@ -151,21 +151,21 @@ impl Client {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<(Content, KvBase), CatalogError> {
-        let describe = self.describe("read");
+        let description = self.describe("read");
         let call = self.state.values.lock().begin(
             key,
-            describe,
+            description,
             CallSemantics::plain(RegisterActions::NOTHING),
         );
         let result = self.node.catalog.kv().get(bucket, key, Level::Strong).await;
         if let Ok(read) = &result {
-            let observed = RegisterActions::of_value(Action::Read(number_of(read)));
+            let observed = RegisterActions::of_value(Action::Read(value_number(read)));
             self.state.values.lock().set_success_actions(call, observed);
         }
         let (outcome, response) = self.classify("read", &result);
         self.state.values.lock().end(call, outcome, response);
         let read = result?;
-        let number = number_of(&read);
+        let number = value_number(&read);
         Ok((number, read.context.map_or(KvBase::Nothing, KvBase::Seen)))
     }
 
@@ -178,14 +178,14 @@ impl Client {
         (seen, base): (Content, KvBase),
         new: Content,
     ) -> Result<(), CatalogError> {
-        let (done, missed) = match base {
+        let (done, precondition_failed) = match base {
             KvBase::Anything => (Action::Write(new), RegisterActions::NOTHING),
             KvBase::Seen(_) | KvBase::Nothing => {
                 (Action::Swap(seen, new), RegisterActions::of_value(Action::Unlike(seen)))
             }
         };
         let semantics =
-            CallSemantics { done: RegisterActions::of_value(done), precondition_failed: missed };
+            CallSemantics { done: RegisterActions::of_value(done), precondition_failed };
         let call = self.state.values.lock().begin(key, self.describe("write"), semantics);
         let (catalog, options) = (&self.node.catalog, (Level::Strong, base));
         let result = match new {
@@ -246,7 +246,7 @@ impl Client {
                 // The prefix can also match other keys.
                 if version.head.key == *key {
                     let (id, is_latest) = (version.id, version.is_latest);
-                    listed.push(ListedVersion { number: put_of(&version.head), id, is_latest });
+                    listed.push(ListedVersion { number: put_number(&version.head), id, is_latest });
                 }
             }
             match page.next {
@@ -275,7 +275,7 @@ impl Client {
         while let Some(piece) = stream.next().await {
             bytes.extend_from_slice(&piece?);
         }
-        let number = put_of(&reader.head);
+        let number = put_number(&reader.head);
         let length = usize::try_from(reader.head.size).unwrap_or_default();
         if bytes != bytes_of(WriteId(number), length) {
             self.state
@@ -311,7 +311,7 @@ impl Client {
 }
 
 /// Returns the value that was read. An unrecognized value or multiple values map to 0.
-fn number_of(read: &KvRead) -> Content {
+fn value_number(read: &KvRead) -> Content {
     let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
     match read.values.as_slice() {
         [] => None,
@@ -321,7 +321,7 @@ fn number_of(read: &KvRead) -> Content {
 }
 
 /// Returns the number of the PUT that created a version, or 0 if it is unrecognized.
-fn put_of(record: &ObjectRecord) -> u64 {
+fn put_number(record: &ObjectRecord) -> u64 {
     let header = record.headers.iter().find(|(name, _)| name == PUT_HEADER);
     header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)
 }
