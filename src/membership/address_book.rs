@@ -37,7 +37,7 @@ pub struct PeerRecord {
     #[serde(rename = "l")]
     pub lives: IncarnationRecord,
     /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`].
-    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Unreached::not")]
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_kept: bool,
     /// The [`facts::REVISION`] that the peer last reported.
     #[serde(rename = "r", default, skip_serializing_if = "is_zero")]

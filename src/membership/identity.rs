@@ -32,11 +32,11 @@ pub struct Identity {
     pub boot: u32,
     /// Whether the node rejoined under its old ID with an empty data directory and has not
     /// recovered all of its data yet.
-    #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
     /// Whether peers detected that this data directory was rolled back. If set, the node refuses to
     /// start.
-    #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outdated: bool,
 }
 

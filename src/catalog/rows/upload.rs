@@ -34,7 +34,7 @@ pub(crate) enum UploadState {
         /// is still current, the object has not been created.
         base: Option<VersionOrder>,
         /// Whether the upload was also aborted concurrently. If so, no object may be created.
-        #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         aborted: bool,
     },
     /// The object was created. This state is retained so that a retried completion gets the same
@@ -46,7 +46,7 @@ pub(crate) enum UploadState {
         modified: UnixMillis,
         /// Whether the outcome is unknown, because the key was overwritten before the object's
         /// creation was confirmed.
-        #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         #[serde(rename = "overtaken")]
         outcome_unknown: bool,
     },

@@ -10,7 +10,7 @@ pub struct DefaultEncryption {
     pub under: DefaultKey,
     /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no
     /// other effect.
-    #[serde(default, skip_serializing_if = "std::ops::Unreached::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bucket_key: bool,
     /// The rule's `BlockedEncryptionTypes`, if it has that element.
     #[serde(default, skip_serializing_if = "Option::is_none")]
