@@ -20,7 +20,7 @@
 //!   with client load.
 //! - *A suspect extent turns out to be intact*, for example after a cable or disk cache fault. All
 //!   local chunks are verified first, and an intact extent is not fetched.
-//! - *The local disk is nearly full.* Fetches may use up to half of the free space reserve. They
+//! - *The local disk is nearly full.* Fetches may use one segment of the free space reserve. They
 //!   then wait until compaction frees space.
 
 use std::collections::BTreeMap;

@@ -123,7 +123,7 @@ impl PeerConnection {
             }
         }
         match timeout_at(clock, deadline, &mut waiter.response).await {
-            Some(Ok(response)) => self.into_result(response),
+            Some(Ok(response)) => self.response_result(response),
             Some(Err(_)) => Err(self.lost("")),
             None => Err(PeerError::TimedOut { peer: self.node() }),
         }
@@ -151,7 +151,7 @@ impl PeerConnection {
             Ok((header.kind, reader.message(&header).await?))
         });
         match timeout_at(clock, deadline, exchange).await {
-            Some(Ok(response)) => self.into_result(response),
+            Some(Ok(response)) => self.response_result(response),
             Some(Err(error)) => Err(self.map_read_error(&error)),
             None => Err(PeerError::TimedOut { peer: self.node() }),
         }
@@ -239,7 +239,7 @@ impl PeerConnection {
         Ok(PendingCall { link: self, id, response })
     }
 
-    fn into_result(&self, (kind, message): Response) -> Result<Message, PeerError> {
+    fn response_result(&self, (kind, message): Response) -> Result<Message, PeerError> {
         let reason = || String::from_utf8_lossy(&message.body).into_owned();
         match kind {
             FrameKind::Response => Ok(message),

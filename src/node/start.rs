@@ -262,13 +262,8 @@ impl Node {
             limits: settings.limits,
         });
         let hints = Hints::new(coordinator.clone(), Arc::new(blobs.clone()));
-        let replication_factor_range = replication_factor_range(registry.clone());
-        let repair = Repair::open(
-            coordinator.clone(),
-            Arc::clone(&hints),
-            settings.repair,
-            replication_factor_range,
-        )?;
+        let factors = replication_factor_range(registry.clone());
+        let repair = Repair::open(coordinator.clone(), hints.clone(), settings.repair, factors)?;
         let membership = Membership::new(
             MembershipEnvironment {
                 clock: Arc::clone(&environment.clock),

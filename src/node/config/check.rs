@@ -49,6 +49,7 @@ impl Config {
         self.check_names(&mut faults);
         self.check_addresses(&mut faults);
         self.check_tls(&mut faults);
+        self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
         match faults.0.is_empty() {
             true => Ok(()),
@@ -170,8 +171,8 @@ impl Config {
         }
     }
 
-    fn check_numeric_limits(&self, faults: &mut Faults) {
-        let (partitions, store) = (self.cluster.partitions, &self.store);
+    fn check_cluster_numbers(&self, faults: &mut Faults) {
+        let partitions = self.cluster.partitions;
         let is_valid = partitions.is_power_of_two() && partitions <= PARTITIONS_MAX;
         let reason = format!("{partitions} is not a power of two between 1 and {PARTITIONS_MAX}");
         if !is_valid {
@@ -198,14 +199,18 @@ impl Config {
                      time",
             );
         }
-        let at_least = |faults: &mut Faults, key, value: ByteCount, at_least: ByteCount| {
-            if value < at_least {
-                faults.add(key, format!("{value} is below the minimum of {at_least}"));
+    }
+
+    fn check_numeric_limits(&self, faults: &mut Faults) {
+        let store = &self.store;
+        let at_least = |faults: &mut Faults, key, value: ByteCount, min: ByteCount| {
+            if value < min {
+                faults.add(key, format!("{value} is below the minimum of {min}"));
             }
         };
-        let at_most = |faults: &mut Faults, key, value: ByteCount, at_most: ByteCount| {
-            if value > at_most {
-                faults.add(key, format!("{value} is above the maximum of {at_most}"));
+        let at_most = |faults: &mut Faults, key, value: ByteCount, max: ByteCount| {
+            if value > max {
+                faults.add(key, format!("{value} is above the maximum of {max}"));
             }
         };
         if let Some(block_cache) = store.block_cache {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use tokio::sync::Notify;
 
-use crate::admin::Finding;
+use crate::admin::{Finding, HealthLevel};
 use crate::catalog::{KmsError, vault_key_version};
 use crate::env::{Clock, Monotonic, metrics};
 use crate::membership::{Gossip, Liveness, PeerState};
@@ -297,7 +297,8 @@ pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
         let mut nodes: Vec<&str> = reports.iter().map(|(_, _, node)| node.as_str()).collect();
         nodes.sort_unstable();
         let summary = format!("{message} (reported by {})", nodes.join(", "));
-        Some(kind.code.conditional_finding(*is_critical, summary, kind.remedy))
+        let level = if *is_critical { HealthLevel::Critical } else { HealthLevel::Warn };
+        Some(kind.code.conditional_finding(level, summary, kind.remedy))
     };
     KINDS.into_iter().filter_map(finding).collect()
 }

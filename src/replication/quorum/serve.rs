@@ -63,8 +63,7 @@ impl QuorumCoordinator {
                 match self.locate(layout, row.table, &row.routing) {
                     Err(reply) => (reply, Bytes::new()),
                     Ok((partition, _)) => {
-                        let (record, inline) = (&record, &attachment);
-                        let epoch = Some(Epoch(layout));
+                        let (record, inline, epoch) = (&record, &attachment, Some(Epoch(layout)));
                         let write =
                             RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
                         (self.handle_write(write).await?, Bytes::new())
@@ -98,7 +97,7 @@ impl QuorumCoordinator {
                     Err(reply) => (reply, Bytes::new()),
                     Ok(partition) => {
                         let (row, ask, inline) = (&row, &ask, &attachment);
-                        let vote_request = VoteRequest {
+                        let vote = VoteRequest {
                             row,
                             partition,
                             n,
@@ -108,7 +107,7 @@ impl QuorumCoordinator {
                             ask,
                             inline,
                         };
-                        self.vote(vote_request).await?
+                        self.vote(vote).await?
                     }
                 }
             }

@@ -176,18 +176,7 @@ impl CopyObject {
                     Box::pin(copy(&owned_call, reader, self.key, object, options)).await?
                 }
             };
-            let version_header = version::created_id(&receipt.head).map(|id| (VERSION_HEADER, id));
-            let source = source.map(|id| (SOURCE_VERSION_HEADER, id));
-            let expiration_header = expiration(owned_call.bucket()?, &receipt.head)
-                .map(|expiration_header| (EXPIRATION_HEADER, expiration_header));
-            let encrypted = receipt.head.encryption.as_deref();
-            let encrypted = encryption::headers(encrypted, &owned_call.request);
-            let headers = version_header
-                .into_iter()
-                .chain(source)
-                .chain(expiration_header)
-                .chain(encrypted)
-                .collect();
+            let headers = response_headers(&owned_call, &receipt, source)?;
             let (document, served) = render(&receipt);
             Ok(OperationOutput { document, served, headers })
         });
@@ -217,6 +206,20 @@ fn checksum_algorithms(
         Some(algorithm) => vec![algorithm],
         None => record.checksums.iter().map(|sum| sum.algorithm).collect(),
     }
+}
+
+/// Returns the headers that describe the new object and the version that it was copied from.
+fn response_headers(
+    call: &Call,
+    receipt: &PutReceipt,
+    source_version: Option<String>,
+) -> Result<Vec<(&'static str, String)>, S3Error> {
+    let record = &receipt.head;
+    let version = version::created_id(record).map(|id| (VERSION_HEADER, id));
+    let source = source_version.map(|id| (SOURCE_VERSION_HEADER, id));
+    let expiry = expiration(call.bucket()?, record).map(|value| (EXPIRATION_HEADER, value));
+    let encrypted = encryption::headers(record.encryption.as_deref(), &call.request);
+    Ok(version.into_iter().chain(source).chain(expiry).chain(encrypted).collect())
 }
 
 fn render(receipt: &PutReceipt) -> (Xml, ServiceLevel) {

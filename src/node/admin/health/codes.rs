@@ -257,20 +257,21 @@ impl HealthCode {
         summary: impl Into<String>,
         next: impl Into<String>,
     ) -> Finding {
-        self.conditional_finding(false, summary, next)
+        self.conditional_finding(HealthLevel::Warn, summary, next)
     }
 
-    /// Creates a finding with this code. `is_critical` selects the level if the severity is
+    /// Creates a finding with this code. `level` applies if the severity is
     /// [`Severity::Conditional`]; other codes always have the level that the table gives them.
     pub(in crate::node) fn conditional_finding(
         self,
-        is_critical: bool,
+        level: HealthLevel,
         summary: impl Into<String>,
         next: impl Into<String>,
     ) -> Finding {
-        let level = match (self.severity(), is_critical) {
-            (Severity::Critical, _) | (Severity::Conditional, true) => HealthLevel::Critical,
-            (Severity::Warning, _) | (Severity::Conditional, false) => HealthLevel::Warn,
+        let level = match self.severity() {
+            Severity::Critical => HealthLevel::Critical,
+            Severity::Warning => HealthLevel::Warn,
+            Severity::Conditional => level,
         };
         Finding { code: self.name().to_owned(), level, summary: summary.into(), next: next.into() }
     }

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use crate::admin::{AdminError, ErrorKind, Finding};
+use crate::admin::{AdminError, ErrorKind, Finding, HealthLevel};
 use crate::membership::Liveness;
 use crate::node::start::Node;
 use crate::registry::is_named_key;
@@ -60,8 +60,10 @@ impl Node {
              cluster.previous_secret to rotate it; if that secret is lost, create new \
              credentials (quorate key create) and delete the ones that 'quorate secret status' \
              lists";
-        (!undecryptable.is_empty())
-            .then(|| HealthCode::CredentialsSealed.conditional_finding(is_critical, summary, next))
+        (!undecryptable.is_empty()).then(|| {
+            let level = if is_critical { HealthLevel::Critical } else { HealthLevel::Warn };
+            HealthCode::CredentialsSealed.conditional_finding(level, summary, next)
+        })
     }
 
     fn mismatch_finding(&self) -> Option<Finding> {
@@ -91,6 +93,7 @@ impl Node {
             "restart {misconfigured} with the cluster.secret of the other members; during a rotation, \
              also set the old secret as cluster.previous_secret"
         );
-        Some(HealthCode::SecretMismatch.conditional_finding(is_misconfigured, summary, next))
+        let level = if is_misconfigured { HealthLevel::Critical } else { HealthLevel::Warn };
+        Some(HealthCode::SecretMismatch.conditional_finding(level, summary, next))
     }
 }

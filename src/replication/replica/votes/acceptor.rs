@@ -217,13 +217,7 @@ impl Replica {
         let electorate = vote_request.electorate.unwrap_or(locked.vote_state.electorate);
         if let Some(info) = proposed.filter(|info| before != Some(info.ballot)) {
             let declined = acceptor.decline(&ProductionRules, &locked.vote_state, &request);
-            *never_accepted = matches!(
-                &declined,
-                AcceptorResponse::Refused(AcceptorRejection {
-                    of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. },
-                    ..
-                })
-            );
+            *never_accepted = claims_never_accepted(&declined);
             let verdict = self.check_commit_queue(vote_request.purpose).and_then(|()| {
                 self.run_guards(&locked.write(), info, Some(info.stamp), locked.row)
             });
@@ -262,14 +256,7 @@ impl Replica {
         // the acceptor state makes the response wait for the sync. A rejection needs this if it
         // claims that the value was never accepted: if a crash lost the promise behind that claim,
         // the value could still be accepted.
-        let claims_never_accepted = matches!(
-            answer,
-            AcceptorResponse::Refused(AcceptorRejection {
-                of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. },
-                ..
-            })
-        );
-        let depends_on_promise = claims_never_accepted && stored.is_some();
+        let depends_on_promise = claims_never_accepted(&answer) && stored.is_some();
         // A node that cannot vote still learns decisions.
         let learned_decision = last_decided != stored_decision;
         if changed
@@ -485,6 +472,17 @@ fn request(locked: &LockedVote<'_>) -> Result<Request<Value>, ReplicationError> 
             Request::Accept { ballot, cell }
         }
     })
+}
+
+/// Returns whether a response rejects an accept and states that its value was never accepted.
+const fn claims_never_accepted(response: &AcceptorResponse<Value>) -> bool {
+    matches!(
+        response,
+        AcceptorResponse::Refused(AcceptorRejection {
+            of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. },
+            ..
+        })
+    )
 }
 
 fn unchanged(answer: PaxosResponse, held_ballot: Option<Ballot>) -> RowUpdate<VoteOutcome> {
