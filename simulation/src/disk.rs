@@ -487,7 +487,8 @@ impl FileState {
 }
 
 impl Change {
-    /// Applies the change to `file`. `survives` decides for each sector whether it reaches the disk.
+    /// Applies the change to `file`. `survives` decides for each sector whether it reaches the
+    /// disk.
     fn apply(&self, file: &mut Vec<u8>, mut survives: impl FnMut(usize) -> bool) {
         match self {
             Self::Write { position, bytes } => {

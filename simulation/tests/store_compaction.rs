@@ -1229,7 +1229,8 @@ async fn space_is_reclaimed_after_all_writers_exhaust_their_limits() {
 async fn compaction_reserves_space_for_a_metadata_flush() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
     meta.set_working_room(8 << 20);
-    // A node sizes its write buffers so that they fit into an eighth of the disk that stores its tables.
+    // A node sizes its write buffers so that they fit into an eighth of the disk that stores its
+    // tables.
     disk.open("filler", Create::IfMissing).unwrap().write_at(0, &[&vec![0; 64 << 20]]).unwrap();
     disk.set_capacity(bytes_on(&disk) + (3 << 20));
 

@@ -152,7 +152,8 @@ pub trait ClusterControl: Send + Sync + 'static {
         Err(AdminError::new(ErrorKind::NotFound, "this server does not retire key generations"))
     }
 
-    /// Applies a step of a cluster secret rotation, if one is given, and reports the secrets of all members.
+    /// Applies a step of a cluster secret rotation, if one is given, and reports the secrets of all
+    /// members.
     async fn secret(&self, _change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support secret rotation"))
     }

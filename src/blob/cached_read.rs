@@ -68,7 +68,8 @@ impl CachedRead {
     }
 }
 
-/// Streams `range` of a body from the page cache. At the first miss, `fallback` is called to read the rest.
+/// Streams `range` of a body from the page cache. At the first miss, `fallback` is called to read
+/// the rest.
 pub(super) fn read_cached(
     context: Arc<BlobContext>,
     extents: Vec<PlacedExtent>,

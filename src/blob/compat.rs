@@ -1,4 +1,5 @@
-//! Hidden forwarders for [`Blobs`] methods that moved to its components. They exist only for API compatibility.
+//! Hidden forwarders for [`Blobs`] methods that moved to its components. They exist only for API
+//! compatibility.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

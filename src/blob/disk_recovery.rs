@@ -201,8 +201,8 @@ impl DiskRecovery {
         })
     }
 
-    /// Calls [`Self::drain_extent`] and ignores errors that affect only this extent, so that they do
-    /// not block the other extents.
+    /// Calls [`Self::drain_extent`] and ignores errors that affect only this extent, so that they
+    /// do not block the other extents.
     async fn drain_or_skip_extent(
         &self,
         extent: ExtentId,

@@ -313,8 +313,8 @@ impl ExtentFetcher {
         self.recoverable_backlog_exceeds(partition, 0).await
     }
 
-    /// Behaves like [`ExtentFetcher::has_recoverable_backlog`], but tolerates up to `tolerated` missing
-    /// extents.
+    /// Behaves like [`ExtentFetcher::has_recoverable_backlog`], but tolerates up to `tolerated`
+    /// missing extents.
     ///
     /// # Errors
     /// Returns an error if the fetch queue cannot be read.

@@ -42,7 +42,8 @@ pub(super) struct CreditSender {
 }
 
 impl CreditSender {
-    /// Creates the reader's side on `sender`. All chunks before `unrequested` have already been requested.
+    /// Creates the reader's side on `sender`. All chunks before `unrequested` have already been
+    /// requested.
     pub(super) async fn new(mut sender: Box<dyn BulkSender>, unrequested: Range<u32>) -> Self {
         if unrequested.is_empty() {
             // If this fails, the error also appears on the receiving half of the stream.

@@ -21,7 +21,8 @@ use super::probe::{ExtentProber, RoutedExtent};
 use super::stranded::BlockedOperation;
 use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 
-/// A callback for a local chunk that cannot be read. It receives the extent, the chunk number and the error.
+/// A callback for a local chunk that cannot be read. It receives the extent, the chunk number and
+/// the error.
 pub(super) type ReadErrorHandler<'a> = dyn Fn(ExtentId, u32, &StoreError) + Sync + 'a;
 
 /// The component that hands extents off from this node to their replicas.

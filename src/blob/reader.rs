@@ -93,7 +93,8 @@ impl BlobReader {
         self.hot.read(&[extent], &range, self.context.coordinator.site().clock.monotonic(), read)
     }
 
-    /// Reads `range` of a body that consists of `extents`, from the page cache for as long as possible.
+    /// Reads `range` of a body that consists of `extents`, from the page cache for as long as
+    /// possible.
     fn read_placed(
         &self,
         extents: Vec<PlacedExtent>,

@@ -288,7 +288,8 @@ impl ExtentRegistrar {
         Ok(())
     }
 
-    /// Sends an extent to `replica`, and queues its repair if a local chunk turns out to be corrupt.
+    /// Sends an extent to `replica`, and queues its repair if a local chunk turns out to be
+    /// corrupt.
     pub(super) async fn push_extent(
         &self,
         replica: NodeId,

@@ -153,7 +153,8 @@ impl Blobs {
         &self.inner.fetcher
     }
 
-    /// Returns the background workers for registration, repair, compaction, scrubbing and disk recovery.
+    /// Returns the background workers for registration, repair, compaction, scrubbing and disk
+    /// recovery.
     #[must_use]
     pub fn workers(&self) -> Vec<Worker> {
         let Components { context, registrar, fetcher, rebuilder, scrub_interval, .. } =
@@ -221,7 +222,8 @@ impl Blobs {
         discard_extents(&self.inner.context, extents, params);
     }
 
-    /// Returns the used percentage of the disks or of the node's capacity limit, whichever is higher.
+    /// Returns the used percentage of the disks or of the node's capacity limit, whichever is
+    /// higher.
     ///
     /// # Errors
     /// Returns an error if the free space cannot be measured.

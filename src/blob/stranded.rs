@@ -32,8 +32,8 @@ use super::wire::STALL_MAX;
 /// Maximum number of tracked extents. Further extents count as missing.
 const TRACKED_MAX: usize = 100_000;
 
-/// How long an extent must be unreferenced before its fragment is dropped. Within this time a writer has sealed its
-/// remaining fragments or has given up.
+/// How long an extent must be unreferenced before its fragment is dropped. Within this time a
+/// writer has sealed its remaining fragments or has given up.
 const DROP_DELAY: Duration = STALL_MAX.saturating_mul(2);
 
 /// An extent whose references must be checked.
@@ -106,7 +106,8 @@ impl Entries {
     }
 }
 
-/// This node's stranded extents. The set is in memory only: failed fetches rebuild it after a restart.
+/// This node's stranded extents. The set is in memory only: failed fetches rebuild it after a
+/// restart.
 #[derive(Default)]
 pub(super) struct StrandedSet {
     entries: Mutex<Entries>,
@@ -178,8 +179,9 @@ impl StrandedSet {
         })
     }
 
-    /// Records the result of a reference check. The extent may have been fetched or deleted between the failure and its
-    /// tracking, so the entry is dropped unless `is_still_stranded` confirms it.
+    /// Records the result of a reference check. The extent may have been fetched or deleted between
+    /// the failure and its tracking, so the entry is dropped unless `is_still_stranded` confirms
+    /// it.
     pub(super) fn record_reference(
         &self,
         extent: ExtentId,

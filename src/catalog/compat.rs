@@ -1,5 +1,6 @@
-//! Forwarders that keep the former methods of [`Catalog`] available. New code calls [`Catalog::uploads`],
-//! [`Catalog::kv`], [`Catalog::key_rotation`] and [`Catalog::garbage_collector`] instead.
+//! Forwarders that keep the former methods of [`Catalog`] available. New code calls
+//! [`Catalog::uploads`], [`Catalog::kv`], [`Catalog::key_rotation`] and
+//! [`Catalog::garbage_collector`] instead.
 
 use std::time::Duration;
 

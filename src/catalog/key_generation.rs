@@ -1,4 +1,5 @@
-//! Key generations, and the fences that stop new references to a generation while it is being retired.
+//! Key generations, and the fences that stop new references to a generation while it is being
+//! retired.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,11 +3,12 @@
 //! encrypt it, and wraps data keys under it.
 //!
 //! # Invariants
-//! 1. While Vault responds, a cached key is used for at most [`KEY_FRESH_TIME`] after Vault confirmed it.
-//! 2. While Vault is sealed or unreachable, a cached key can decrypt objects for another [`KEY_FRESH_TIME`]
-//!    on every node, because a node that lacks the key requests it from its peers. An object
-//!    therefore stays readable for at least [`KEY_FRESH_TIME`] after its key was generated. A rejection by
-//!    Vault is never overridden in this way.
+//! 1. While Vault responds, a cached key is used for at most [`KEY_FRESH_TIME`] after Vault
+//!    confirmed it.
+//! 2. While Vault is sealed or unreachable, a cached key can decrypt objects for another
+//!    [`KEY_FRESH_TIME`] on every node, because a node that lacks the key requests it from its
+//!    peers. An object therefore stays readable for at least [`KEY_FRESH_TIME`] after its key was
+//!    generated. A rejection by Vault is never overridden in this way.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -1,5 +1,5 @@
-//! The lost-write reporter: sends each lost write to the first replica of its key, which counts it, and queries the
-//! lists of other replicas.
+//! The lost-write reporter: sends each lost write to the first replica of its key, which counts it,
+//! and queries the lists of other replicas.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -87,8 +87,8 @@ impl Catalog {
     }
 
     /// Reports a lost write to the first replica of its row, and returns whether the entry is
-    /// finished. Replicas in `unresponsive` are skipped, and a replica that does not respond is added to
-    /// that set.
+    /// finished. Replicas in `unresponsive` are skipped, and a replica that does not respond is
+    /// added to that set.
     async fn report_lost_write(
         &self,
         key: Bytes,

@@ -69,8 +69,8 @@ impl Catalog {
         })
     }
 
-    /// Derives an SSE-S3 data key from `seed` and the cluster key `master_key`, so that several gateways
-    /// compute the same key without coordination.
+    /// Derives an SSE-S3 data key from `seed` and the cluster key `master_key`, so that several
+    /// gateways compute the same key without coordination.
     pub(super) fn derive_encryption(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,5 @@
-//! The quota ledger: a gateway's estimate of the usage of each bucket and bucket owner that has a quota.
+//! The quota ledger: a gateway's estimate of the usage of each bucket and bucket owner that has a
+//! quota.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -91,8 +92,8 @@ pub(super) struct QuotaLedger {
 #[derive(Default)]
 pub(super) struct QuotaLedgers(pub(super) Mutex<BTreeMap<QuotaScope, Arc<QuotaLedger>>>);
 
-/// The quota reserved for a write in flight. Dropping it without calling [`QuotaReservation::done`] releases
-/// the amount.
+/// The quota reserved for a write in flight. Dropping it without calling [`QuotaReservation::done`]
+/// releases the amount.
 pub(super) struct QuotaReservation {
     pub(super) ledgers: Vec<Arc<QuotaLedger>>,
     pub(super) amount: StorageAmount,

@@ -73,14 +73,15 @@ pub struct NewObject {
     pub late_key: Option<LateKey>,
 }
 
-/// The key state of an upload that was created without encryption. Such an upload becomes encrypted when a part is
-/// copied into it from an encrypted object.
+/// The key state of an upload that was created without encryption. Such an upload becomes encrypted
+/// when a part is copied into it from an encrypted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LateKey {
     /// The upload is not encrypted. Its key would be derived from this random seed.
     #[serde(rename = "s")]
     Seed(Salt),
-    /// The upload is encrypted. Its key was derived with this generation of the cluster's default key.
+    /// The upload is encrypted. Its key was derived with this generation of the cluster's default
+    /// key.
     #[serde(rename = "d")]
     Derived(u32),
 }

@@ -90,7 +90,8 @@ fn usage_of_version_row(record: &[u8]) -> StorageAmount {
     object.map(|object| StorageAmount::one(object.size)).unwrap_or_default()
 }
 
-/// Counts the open uploads of one index shard. It relies on upload rows sorting before all part rows.
+/// Counts the open uploads of one index shard. It relies on upload rows sorting before all part
+/// rows.
 #[derive(Default)]
 struct UploadCounter {
     open: BTreeSet<UploadId>,

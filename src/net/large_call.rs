@@ -73,8 +73,8 @@ pub async fn call_large(
     response.unwrap_or(Err(PeerError::TimedOut { peer }))
 }
 
-/// Returns `response` if it fits in a frame, and an empty message otherwise. Use it only in services
-/// that are called with [`call_large`], and only if requests with large responses are
+/// Returns `response` if it fits in a frame, and an empty message otherwise. Use it only in
+/// services that are called with [`call_large`], and only if requests with large responses are
 /// read-only.
 #[must_use]
 pub fn inline_response(response: Message) -> Message {
@@ -180,8 +180,8 @@ fn encode_lengths(message: &Message) -> Option<Bytes> {
     Some([body, attachment].concat().into())
 }
 
-/// Decodes the output of [`encode_lengths`]. Returns `None` if the input is malformed or the lengths
-/// are too large.
+/// Decodes the output of [`encode_lengths`]. Returns `None` if the input is malformed or the
+/// lengths are too large.
 fn decode_lengths(lengths: &[u8]) -> Option<(usize, usize)> {
     let (body, attachment) = lengths.split_first_chunk::<4>()?;
     let body = u32::from_le_bytes(*body) as usize;

@@ -238,8 +238,8 @@ impl StreamReader {
         Ok(Message { body, attachment })
     }
 
-    /// Reads the first bytes of a frame or piece. It works like [`StreamReader::take`], but first follows
-    /// a redirect marker if one is present.
+    /// Reads the first bytes of a frame or piece. It works like [`StreamReader::take`], but first
+    /// follows a redirect marker if one is present.
     pub(super) async fn take_prefix(
         &mut self,
         length: usize,

@@ -1,12 +1,13 @@
 //! Peer discovery: while members are missing, resolves the configured peers again and dials them.
 //!
-//! Gossip resolves names once a minute. That is too slow when all nodes restart with new addresses and DNS follows a
-//! few seconds later, as in Kubernetes.
+//! Gossip resolves names once a minute. That is too slow when all nodes restart with new addresses
+//! and DNS follows a few seconds later, as in Kubernetes.
 //!
 //! # Invariants
-//! 1. A complete cluster causes no lookups. Otherwise each name backs off separately, and one slow lookup does not
-//!    delay another.
-//! 2. Nothing here waits for readiness, so an unready node still finds its peers and is found by them.
+//! 1. A complete cluster causes no lookups. Otherwise each name backs off separately, and one slow
+//!    lookup does not delay another.
+//! 2. Nothing here waits for readiness, so an unready node still finds its peers and is found by
+//!    them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -92,8 +92,8 @@ impl Node {
                         node.membership.gossip().publish(facts::DISK, state.name().to_owned());
                         record_state_change(state);
                     }
-                    // Every node needs this count, because the replicas of an object's metadata reclaim
-                    // its space, and they may not include the full node.
+                    // Every node needs this count, because the replicas of an object's metadata
+                    // reclaim its space, and they may not include the full node.
                     let is_full = |peer: &PeerState| {
                         peer.liveness == Liveness::Up
                             && published_disk_state(peer) == DiskState::Full

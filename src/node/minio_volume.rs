@@ -1,5 +1,5 @@
-//! Detection of MinIO's drives. Quorate cannot read their format, so a node that started on one would appear empty to
-//! its clients and would write its own files among MinIO's buckets.
+//! Detection of MinIO's drives. Quorate cannot read their format, so a node that started on one
+//! would appear empty to its clients and would write its own files among MinIO's buckets.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,9 @@ const MINIO_METADATA: &str = ".minio.sys";
 /// The file that marks a directory in `node.disks` as already in use by a node.
 const DISK_LABEL: &str = "disk.json";
 
-/// Returns a fault for each directory of this node that overlaps a MinIO drive. A directory that already holds this
-/// node's data is accepted, so that data written by earlier releases still opens.
+/// Returns a fault for each directory of this node that overlaps a MinIO drive. A directory that
+/// already holds this node's data is accepted, so that data written by earlier releases still
+/// opens.
 pub(super) fn faults(node: &Node) -> Vec<Fault> {
     let data_dir = [("node.data_dir", &node.data_dir, IDENTITY_FILE)];
     let disks = node.disks.iter().map(|disk| ("node.disks", disk, DISK_LABEL));

@@ -264,7 +264,8 @@ impl Node {
         }
         let mut synced = BTreeSet::new();
         for source in sources {
-            // A source that was removed or has failed since the exchange must not block the rebuild.
+            // A source that was removed or has failed since the exchange must not block the
+            // rebuild.
             let is_gone = layout.member(source).is_none()
                 || self.coordinator.peers().liveness(source) != Liveness::Up;
             if is_gone || self.directory.agrees_with(source).await.is_ok() {

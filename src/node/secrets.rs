@@ -26,13 +26,15 @@ static HAS_PREVIOUS: LazyLock<IntGauge> = LazyLock::new(|| {
 pub(super) struct Secrets {
     pub(super) current: ClusterSecret,
     pub(super) previous: Option<ClusterSecret>,
-    /// The root credential derived from the previous secret, unless the operator configured it explicitly.
+    /// The root credential derived from the previous secret, unless the operator configured it
+    /// explicitly.
     pub(super) previous_root: Option<RootCredential>,
     pub(super) data_dir: PathBuf,
 }
 
 impl Secrets {
-    /// Parses the secrets of a complete configuration. `root` is the root credential that the node maintains.
+    /// Parses the secrets of a complete configuration. `root` is the root credential that the node
+    /// maintains.
     pub(super) fn of(config: &Config, root: Option<&RootCredential>) -> anyhow::Result<Self> {
         let parse = |secret: &Secret| ClusterSecret::parse(secret.reveal());
         let current = parse(config.cluster.secret.as_ref().context("cluster.secret is missing")?)?;

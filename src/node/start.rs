@@ -139,7 +139,8 @@ pub struct StoredState {
     pub holder: Arc<LayoutHolder>,
     /// Membership state from earlier runs, such as the address book.
     pub memory: MembershipState,
-    /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster secret.
+    /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster
+    /// secret.
     pub(super) previous_secret: Option<[u8; 32]>,
 }
 

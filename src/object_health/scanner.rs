@@ -1,4 +1,5 @@
-//! The background scan of this node's index shards, its schedule, and the forwarding of loss records.
+//! The background scan of this node's index shards, its schedule, and the forwarding of loss
+//! records.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -234,7 +235,8 @@ impl ObjectMonitor {
         Conditions { plan, nodes: nodes.collect() }
     }
 
-    /// Runs a scan if one is due. Returns false if it was aborted because a node went down or returned.
+    /// Runs a scan if one is due. Returns false if it was aborted because a node went down or
+    /// returned.
     async fn scan_if_due(&self, layout: &Layout, min_pause: Duration) -> bool {
         if self.catalog.directory().unready().is_some() {
             return true;
@@ -247,7 +249,8 @@ impl ObjectMonitor {
             if !state.is_due(&conditions, min_pause, started) {
                 return true;
             }
-            // The last result stays visible during the scan, but it no longer describes every object.
+            // The last result stays visible during the scan, but it no longer describes every
+            // object.
             let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
             state.result.is_partial |= is_outdated;
             (state.running, state.evidence) = (Some((started, Tally::default())), Evidence::None);

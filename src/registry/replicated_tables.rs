@@ -187,8 +187,8 @@ impl Registry {
         }
     }
 
-    /// Fails early if too many members appear to be down for the change to satisfy `propagation`. The
-    /// error names those members.
+    /// Fails early if too many members appear to be down for the change to satisfy `propagation`.
+    /// The error names those members.
     fn check_propagation(&self, propagation: Propagation) -> Result<(), RegistryError> {
         let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
         let members = layout.members().iter().map(|member| member.node);

@@ -88,8 +88,8 @@ impl Roster {
         self.nodes.binary_search(&node).ok().map(|rank| rank as Rank)
     }
 
-    /// Returns the maximum number of nodes per zone in a replica set of size `replicas`. This is the
-    /// smallest limit at which the zones together can hold all replicas.
+    /// Returns the maximum number of nodes per zone in a replica set of size `replicas`. This is
+    /// the smallest limit at which the zones together can hold all replicas.
     pub(super) fn zone_limit(&self, replicas: usize) -> usize {
         let total_slots =
             |limit: usize| self.zone_sizes.iter().map(|size| limit.min(*size)).sum::<usize>();

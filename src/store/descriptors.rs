@@ -41,8 +41,8 @@ pub(super) fn file_cache_size() -> usize {
     saturating_usize(file_cache_size_for_limit(current_limit()))
 }
 
-/// Returns how many of the [allowed connections](max_connections_for_limit) may be bulk TCP connections to
-/// peers. The result is 0 under the usual limit of 1,024.
+/// Returns how many of the [allowed connections](max_connections_for_limit) may be bulk TCP
+/// connections to peers. The result is 0 under the usual limit of 1,024.
 #[must_use]
 pub fn max_peer_connections(limit: u64) -> usize {
     saturating_usize(

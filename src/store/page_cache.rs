@@ -1,14 +1,17 @@
 //! Guards for reads that run on a request thread, so that a hung disk cannot block that thread.
 //!
 //! `RWF_NOWAIT` does not wait for file data, but the call can still block in three ways:
-//! - *A miss starts readahead*, which reads the file system's block map and waits for a slot in the disk's queue.
-//!   [`is_resident`] finds misses without starting I/O.
-//! - *A hit on a page that earlier readahead marked starts more readahead.* [`disable_implicit_io`] turns the kernel's
-//!   readahead off, so this process sets no marks. Sequential scans request their next window explicitly.
-//! - *A read updates the access time*, which waits for the journal. [`disable_implicit_io`] turns that off too.
+//! - *A miss starts readahead*, which reads the file system's block map and waits for a slot in the
+//!   disk's queue. [`is_resident`] finds misses without starting I/O.
+//! - *A hit on a page that earlier readahead marked starts more readahead.* [`disable_implicit_io`]
+//!   turns the kernel's readahead off, so this process sets no marks. Sequential scans request
+//!   their next window explicitly.
+//! - *A read updates the access time*, which waits for the journal. [`disable_implicit_io`] turns
+//!   that off too.
 //!
-//! Two cases remain: the kernel evicts a page in the microseconds between the check and the read, or another process
-//! read the file and left a mark. [`DiskActivity`] limits both to the first moments of a hang.
+//! Two cases remain: the kernel evicts a page in the microseconds between the check and the read,
+//! or another process read the file and left a mark. [`DiskActivity`] limits both to the first
+//! moments of a hang.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -36,8 +39,9 @@ static PAGE_BYTES: LazyLock<u64> = LazyLock::new(|| {
     u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4_096)
 });
 
-/// Whether the process may call cachestat(2) and mincore(2). systemd's `@system-service` filter contains neither and
-/// kills a process that calls them, so a filtered unit has to declare that it allows them.
+/// Whether the process may call cachestat(2) and mincore(2). systemd's `@system-service` filter
+/// contains neither and kills a process that calls them, so a filtered unit has to declare that it
+/// allows them.
 static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
     let is_set = |variable| std::env::var_os(variable).is_some();
     let is_filtered = || {
@@ -55,8 +59,8 @@ static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
     may_query
 });
 
-/// Turns off readahead and access time updates for `file`. Both are best effort: `O_NOATIME` requires ownership of
-/// the file.
+/// Turns off readahead and access time updates for `file`. Both are best effort: `O_NOATIME`
+/// requires ownership of the file.
 pub(super) fn disable_implicit_io(file: &File) {
     let _advised = fadvise(file, 0, None, Advice::Random);
     let _set = fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | OFlags::NOATIME));
@@ -78,7 +82,8 @@ pub(super) fn is_resident(file: &File, position: u64, length: usize) -> bool {
     let Some(pages) = Pages::covering(position, length).filter(|_| *MAY_QUERY) else {
         return false;
     };
-    // mincore is slower, but works on older kernels and through overlayfs, where cachestat counts nothing.
+    // mincore is slower, but works on older kernels and through overlayfs, where cachestat counts
+    // nothing.
     pages.are_counted_by_cachestat(file) || pages.are_found_by_mincore(file)
 }
 
@@ -98,7 +103,8 @@ impl Pages {
 
     #[expect(unsafe_code, reason = "no dependency wraps cachestat")]
     fn are_counted_by_cachestat(self, file: &File) -> bool {
-        // `struct cachestat_range` is an offset and a length. The first field of `struct cachestat` is `nr_cache`.
+        // `struct cachestat_range` is an offset and a length. The first field of `struct cachestat`
+        // is `nr_cache`.
         let (range, mut counts) = ([self.offset, self.count * *PAGE_BYTES], [0_u64; 5]);
         // SAFETY: the descriptor is open, and both arrays have the layout of the kernel's structs.
         let status = unsafe {
@@ -123,7 +129,8 @@ impl Pages {
             return false;
         };
         let mut states = vec![0_u8; count];
-        // SAFETY: the mapping is new, is never accessed, and is removed again. `states` has one byte per page of it.
+        // SAFETY: the mapping is new, is never accessed, and is removed again. `states` has one
+        // byte per page of it.
         let status = unsafe {
             let (anywhere, descriptor) = (std::ptr::null_mut(), file.as_raw_fd());
             let mapping =

@@ -346,7 +346,8 @@ impl Topology {
         }
     }
 
-    /// Estimates the size of `replica_count` partition replicas from the members' reported disk usage.
+    /// Estimates the size of `replica_count` partition replicas from the members' reported disk
+    /// usage.
     fn estimate_bytes(&self, layout: &Layout, replica_count: usize) -> Option<ByteCount> {
         let peers = self.membership.gossip().peers();
         let of_members = peers.iter().filter(|peer| layout.member(peer.node).is_some());

@@ -141,7 +141,8 @@ impl Topology {
         partition: Partition,
         from: Option<NodeId>,
     ) -> Result<PrecopyResult, ReplicationError> {
-        // The operator has accepted the loss. Waiting for a source would block the plan and these keys forever.
+        // The operator has accepted the loss. Waiting for a source would block the plan and these
+        // keys forever.
         let Some(from) = from else { return Ok(PrecopyResult::Complete) };
         let waiting_for_bytes =
             || Ok(PrecopyResult::Incomplete("waiting for extent data to be fetched".to_owned()));

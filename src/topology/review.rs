@@ -115,7 +115,8 @@ pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
     })
 }
 
-/// Rejects growth from `before` to `after` members beyond `limit`. A cluster above the limit may still shrink.
+/// Rejects growth from `before` to `after` members beyond `limit`. A cluster above the limit may
+/// still shrink.
 pub(super) fn check_size(before: usize, after: usize, limit: usize) -> Result<(), TopologyError> {
     if after <= limit.max(before) {
         return Ok(());

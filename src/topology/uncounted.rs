@@ -15,7 +15,8 @@ use crate::types::NodeId;
 
 use super::service::Topology;
 
-/// Requests retry for about this long while a replica joins, so clients do not notice a shorter join.
+/// Requests retry for about this long while a replica joins, so clients do not notice a shorter
+/// join.
 const JOIN_GRACE: Duration = Duration::from_millis(2_500);
 
 /// For each node, the partitions in which its replica does not count toward quorums.
@@ -75,7 +76,8 @@ impl Topology {
         estimate
     }
 
-    /// Queries the nodes that are joining or rebuilding, and caches their responses for [`Topology::uncounted`].
+    /// Queries the nodes that are joining or rebuilding, and caches their responses for
+    /// [`Topology::uncounted`].
     pub async fn survey_uncounted(&self, layout: &Layout) {
         let nodes = self.estimate_uncounted(layout).into_keys();
         let queries = nodes

@@ -11,8 +11,8 @@ pub(crate) fn name_of(names: &BTreeMap<NodeId, String>, node: NodeId) -> String 
     names.get(&node).cloned().unwrap_or_else(|| node.short())
 }
 
-/// Replaces full and [short](NodeId::short) node IDs in `text` with node names, and removes repeated
-/// parts between semicolons.
+/// Replaces full and [short](NodeId::short) node IDs in `text` with node names, and removes
+/// repeated parts between semicolons.
 ///
 /// This function remains only for compatibility. Error messages already contain node names, and the
 /// replacement also affects user text that resembles an ID.

@@ -1,4 +1,5 @@
-//! Generator of `docs/openapi-admin.json`, and the check that it covers exactly the routed endpoints.
+//! Generator of `docs/openapi-admin.json`, and the check that it covers exactly the routed
+//! endpoints.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -21,7 +22,8 @@ use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 use crate::generated::source::{Source, callee, string_literal};
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 
-/// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning of 200.
+/// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
+/// of 200.
 const MONITORING: [(&str, &str, &str, &str); 4] = [
     (
         "/metrics",

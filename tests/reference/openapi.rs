@@ -1,4 +1,5 @@
-//! The parts that both OpenAPI documents share: JSON schemas of Rust types, and the outer structure.
+//! The parts that both OpenAPI documents share: JSON schemas of Rust types, and the outer
+//! structure.
 //!
 //! A schema is derived from the type's definition, serde attributes and doc comments in the source,
 //! so the API types need no annotations. The generator fails on a serde attribute that it does not
@@ -84,7 +85,8 @@ impl Schemas {
         Self { source: Source::load(), components: Map::new() }
     }
 
-    /// Returns the schema of the type with this [`type_name`], and collects the schemas it refers to.
+    /// Returns the schema of the type with this [`type_name`], and collects the schemas it refers
+    /// to.
     pub(crate) fn add(&mut self, rust_type: &str, direction: Direction) -> Value {
         self.builder(direction).type_schema("", &syn::parse_str(rust_type).unwrap())
     }

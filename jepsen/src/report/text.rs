@@ -59,8 +59,8 @@ fn summary(report: &Report) -> Vec<String> {
     lines
 }
 
-/// Builds a section of at most `lines_max` lines plus a title. If lines are omitted, the last line gives
-/// their number.
+/// Builds a section of at most `lines_max` lines plus a title. If lines are omitted, the last line
+/// gives their number.
 fn section(title: &str, mut lines: Vec<String>, lines_max: usize) -> Vec<String> {
     if lines.len() > lines_max {
         let left = lines.len() + 1 - lines_max;

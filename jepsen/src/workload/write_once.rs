@@ -48,7 +48,8 @@ async fn write(worker: &mut Worker, node: usize, number: u64) {
     worker.put(Target { node, bucket: worker.bucket(), key: &key(number) }, BodySizes::Kept).await;
 }
 
-/// Reads all objects through `node` at the bucket's level, and also at level `extra_level` if it is set.
+/// Reads all objects through `node` at the bucket's level, and also at level `extra_level` if it is
+/// set.
 pub(super) async fn read_all(worker: &mut Worker, node: usize, extra_level: Option<&str>) {
     for number in 0..worker.ground().write_once_count() {
         let at = Target { node, bucket: worker.bucket(), key: &key(number) };

@@ -1,9 +1,9 @@
-//! Selection of the Reed-Solomon implementation at run time: the crate's SIMD code if this CPU can run it, otherwise
-//! portable Rust. Both compute the same bytes.
+//! Selection of the Reed-Solomon implementation at run time: the crate's SIMD code if this CPU can
+//! run it, otherwise portable Rust. Both compute the same bytes.
 //!
-//! The crate compiles its SIMD code for the CPU that `RUST_REED_SOLOMON_ERASURE_ARCH` names, and never checks the CPU
-//! that it runs on. `.cargo/config.toml` sets that variable, but `cargo install --git` ignores the file, and the crate
-//! then compiles for Haswell (AVX2).
+//! The crate compiles its SIMD code for the CPU that `RUST_REED_SOLOMON_ERASURE_ARCH` names, and
+//! never checks the CPU that it runs on. `.cargo/config.toml` sets that variable, but
+//! `cargo install --git` ignores the file, and the crate then compiles for Haswell (AVX2).
 
 use reed_solomon_erasure::galois_8::Field as Accelerated;
 use reed_solomon_erasure::{Error, Field, ReedSolomon};

@@ -8,10 +8,10 @@
 //!
 //! # Invariants
 //! 1. An erasure-coded extent counts as written when all nodes but one have synced their fragments
-//!    and seals, or all nodes if m = 1 ([`fragment_write_quorum`]). With m > 1, one unavailable node therefore
-//!    does not block writes. An acknowledged extent tolerates m - 1 losses immediately, and m
-//!    losses once the last node has its fragment. If one zone holds m fragments, an extent that
-//!    lacks a fragment is stored as replicas instead ([`zone_safe_fragment_count`]).
+//!    and seals, or all nodes if m = 1 ([`fragment_write_quorum`]). With m > 1, one unavailable
+//!    node therefore does not block writes. An acknowledged extent tolerates m - 1 losses
+//!    immediately, and m losses once the last node has its fragment. If one zone holds m fragments,
+//!    an extent that lacks a fragment is stored as replicas instead ([`zone_safe_fragment_count`]).
 //! 2. A node stores at most one fragment of an extent, and only its own disk records the fragment
 //!    number. The layout does not, so replicas may change positions. Other nodes guess the number
 //!    from the replica's position, and learn the actual number from each response.

@@ -184,9 +184,9 @@ impl FragmentRebuilder {
         segments.seal(extent, LOCAL_SLOT, chunks, record.into()).await.map_err(stopped)
     }
 
-    /// Returns whether an earlier replica in `replicas` has the same fragment. The query tells later
-    /// replicas with that fragment to switch. If a replica is unreachable, the extent is rechecked
-    /// later.
+    /// Returns whether an earlier replica in `replicas` has the same fragment. The query tells
+    /// later replicas with that fragment to switch. If a replica is unreachable, the extent is
+    /// rechecked later.
     async fn has_earlier_duplicate(
         &self,
         extent: ExtentId,

@@ -10,8 +10,9 @@
 //!   Every extent that the record references is retained.
 //! - *An unacknowledged write on an unreachable replica references the extent, and wins when that
 //!   replica returns.* While a replica is down, no extent of its keys is freed, for up to
-//!   [`REPLICA_DOWN_GRACE_PERIODS`] grace periods. A write that is assigned a new version above a newer write
-//!   needs a majority of the replicas for its acknowledgement, so a quorum read sees it.
+//!   [`REPLICA_DOWN_GRACE_PERIODS`] grace periods. A write that is assigned a new version above a
+//!   newer write needs a majority of the replicas for its acknowledgement, so a quorum read sees
+//!   it.
 //! - *A part's extents now belong to the completed object.* The collector checks all rows of the
 //!   key: the object record, the uploads that are being completed, and the parts.
 //! - *A completion was interrupted, and the client does not retry it.* Its extents are retained,

@@ -2,8 +2,8 @@
 
 use crate::catalog::service::Catalog;
 
-/// The garbage collector, which provides the workers that free unreferenced data and apply lifecycle rules. It holds
-/// its own clone of the catalog, because the workers outlive the caller.
+/// The garbage collector, which provides the workers that free unreferenced data and apply
+/// lifecycle rules. It holds its own clone of the catalog, because the workers outlive the caller.
 #[derive(Clone)]
 pub struct GarbageCollector {
     pub(super) catalog: Catalog,

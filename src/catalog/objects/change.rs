@@ -55,7 +55,8 @@ impl Catalog {
     /// Replaces the object record with the result of `update`, which reuses the current data.
     ///
     /// It never creates a new version, because only one version may reference an extent. After a
-    /// lost race, `update` runs again on the new record. `started_at` is the start time of the request.
+    /// lost race, `update` runs again on the new record. `started_at` is the start time of the
+    /// request.
     ///
     /// # Errors
     /// - [`CatalogError::BucketChanging`] if the bucket has become versioned.

@@ -18,7 +18,8 @@ use crate::types::ByteCount;
 
 use super::scan::{BodyRecord, ScannedBody, Shard};
 
-/// How long extents are copied before the record is updated. It bounds the work that a crash wastes.
+/// How long extents are copied before the record is updated. It bounds the work that a crash
+/// wastes.
 const BATCH_MAX: Duration = Duration::from_secs(10);
 
 /// The rewrites that the current cluster state permits.
@@ -156,8 +157,8 @@ impl Catalog {
         Ok(copy)
     }
 
-    /// Updates the record of `body` to reference `location`. Returns [`CatalogError::ConditionFailed`]
-    /// if the record references a different body.
+    /// Updates the record of `body` to reference `location`. Returns
+    /// [`CatalogError::ConditionFailed`] if the record references a different body.
     async fn replace_body(
         &self,
         shard: Shard<'_>,

@@ -281,7 +281,8 @@ impl Catalog {
             return Ok(Vec::new());
         }
         let extents = self.extents_of(shard.bucket, &body.location).await?;
-        // A lifecycle transition encodes a large object in several commits, and changes its class with the last one.
+        // A lifecycle transition encodes a large object in several commits, and changes its class
+        // with the last one.
         let may_be_in_transition = extents.len() > 1;
         let is_transitioned = |extent: &ExtentRef| {
             let rules = shard.bucket.settings.lifecycle.iter();

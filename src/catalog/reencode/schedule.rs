@@ -93,8 +93,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the kind of pass that is due, if any. `min_urgency` is the least urgent mismatch that may
-    /// be rewritten.
+    /// Returns the kind of pass that is due, if any. `min_urgency` is the least urgent mismatch
+    /// that may be rewritten.
     pub(super) fn due(&self, now: Monotonic, min_urgency: Option<Mismatch>) -> Option<PassKind> {
         if now < self.retry_at {
             return None;

@@ -17,7 +17,8 @@ use crate::registry::KeyName;
 use crate::replication::{Change, ReplicationError, RowKey, TableId};
 use crate::types::Key;
 
-/// The tables that hold wrapped keys or encrypted values. A [`RowCursor`] indexes this list, so only append to it.
+/// The tables that hold wrapped keys or encrypted values. A [`RowCursor`] indexes this list, so
+/// only append to it.
 const TABLES: [TableId; 5] =
     [TableId::Objects, TableId::Versions, TableId::Uploads, TableId::Kv, TableId::Registers];
 

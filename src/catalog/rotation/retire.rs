@@ -55,7 +55,8 @@ impl KeyRotation<'_> {
     ) -> Result<KeyCensus, RetireError> {
         self.catalog.registry.check_retirable(name, generation)?;
         let key = KeyGeneration::of_cluster(name.clone(), generation);
-        // The first count is not fenced, because a fence delays the repair of rows that depend on the generation.
+        // The first count is not fenced, because a fence delays the repair of rows that depend on
+        // the generation.
         let mut census = self.census_of(&key).await?;
         if census.proves_unused() {
             census = self.fenced_census_of(&key).await?;
@@ -79,8 +80,8 @@ impl KeyRotation<'_> {
         Ok(census)
     }
 
-    /// Counts while every member rejects new references. If the generation is unused, the fences stay in place to
-    /// reject writes that are still in flight.
+    /// Counts while every member rejects new references. If the generation is unused, the fences
+    /// stay in place to reject writes that are still in flight.
     async fn fenced_census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
         let id = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
         let members = storage_members(&self.catalog.coordinator)?;

@@ -44,7 +44,8 @@ pub struct RewrapResult {
     pub seen: u64,
     /// The number of records that were rewrapped.
     pub rewrapped: u64,
-    /// `KEY: REASON` for each record that keeps an old generation, and `*: REASON` for each node that failed.
+    /// `KEY: REASON` for each record that keeps an old generation, and `*: REASON` for each node
+    /// that failed.
     pub left: Vec<String>,
     /// The opaque position of the next page, or `None` on the last page.
     pub next: Option<(Bytes, Option<VersionId>)>,
@@ -107,7 +108,8 @@ impl KeyRotation<'_> {
     /// Switches every member to the latest Vault key versions, so that no outdated record is
     /// written behind the rewrap's position. Returns one message per member that failed.
     async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
-        // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not converge.
+        // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not
+        // converge.
         if let Some(older) = self.catalog.coordinator.member_below(1)? {
             let reason =
                 format!("cannot rewrap: node {older} runs an earlier release; upgrade it first");
@@ -258,8 +260,8 @@ impl KeyRotation<'_> {
         let mut stored = None;
         if is_changed {
             let revision = row.revision(record.stored_bytes()?);
-            // If a client changed the row meanwhile, it may still be outdated. It counts as rewrapped either way, so
-            // that the caller runs another pass.
+            // If a client changed the row meanwhile, it may still be outdated. It counts as
+            // rewrapped either way, so that the caller runs another pass.
             self.catalog.coordinator.replica().revise(&revision).await?;
             stored = Some(revision);
         }

@@ -14,7 +14,8 @@ use crate::types::NodeId;
 
 use super::handle::KeyRotation;
 
-/// How long a node may take for one request. A page of a rewrap may wait for Vault and for other replicas.
+/// How long a node may take for one request. A page of a rewrap may wait for Vault and for other
+/// replicas.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl KeyRotation<'_> {

@@ -47,7 +47,8 @@ pub(crate) struct StoredObject {
     pub(crate) headers: Vec<(String, String)>,
     #[serde(rename = "c")]
     pub(crate) checksums: Vec<Checksum>,
-    /// Checksums of algorithms that older releases cannot decode. See `checksum::split_by_compatibility`.
+    /// Checksums of algorithms that older releases cannot decode. See
+    /// `checksum::split_by_compatibility`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) later_checksums: Vec<Checksum>,
     #[serde(rename = "p")]

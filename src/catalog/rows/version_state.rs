@@ -64,8 +64,8 @@ impl VersionState {
         !contents.is_null || self.null() == Some(name)
     }
 
-    /// Returns the state after `entry` becomes current. `retained` is the previous version, if it was
-    /// moved to its own row.
+    /// Returns the state after `entry` becomes current. `retained` is the previous version, if it
+    /// was moved to its own row.
     pub(in crate::catalog) fn after(
         current: Option<&ObjectRow>,
         entry: &PendingVersion,

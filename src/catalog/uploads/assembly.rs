@@ -103,8 +103,8 @@ impl Uploads<'_> {
         Ok((metadata, extents))
     }
 
-    /// Checks the customer key if the request has one. The key is required only if the upload was created with a
-    /// checksum algorithm (S3 API reference, "CompleteMultipartUpload").
+    /// Checks the customer key if the request has one. The key is required only if the upload was
+    /// created with a checksum algorithm (S3 API reference, "CompleteMultipartUpload").
     async fn check_customer_key(
         &self,
         bucket: &BucketRecord,

@@ -66,8 +66,8 @@ struct AttemptRecord {
 }
 
 impl Uploads<'_> {
-    /// Creates the object in a single step if the precondition holds. `attempt_count` is the number of
-    /// attempts that the upload has already recorded.
+    /// Creates the object in a single step if the precondition holds. `attempt_count` is the number
+    /// of attempts that the upload has already recorded.
     pub(super) async fn complete_conditionally(
         &self,
         bucket: &BucketRecord,

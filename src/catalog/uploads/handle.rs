@@ -2,7 +2,8 @@
 
 use crate::catalog::service::Catalog;
 
-/// Operations on multipart uploads. They use the catalog to store parts and to commit completed objects.
+/// Operations on multipart uploads. They use the catalog to store parts and to commit completed
+/// objects.
 #[derive(Clone, Copy)]
 pub struct Uploads<'a> {
     pub(super) catalog: &'a Catalog,

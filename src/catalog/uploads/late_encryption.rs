@@ -76,7 +76,8 @@ impl Uploads<'_> {
     ) -> Result<UploadSummary, CatalogError> {
         require_encryption_support(&self.catalog.coordinator)?;
         if bucket.level.is_sloppy() {
-            // An older node could complete the upload from a stale row, and serve the encrypted bytes as they are.
+            // An older node could complete the upload from a stale row, and serve the encrypted
+            // bytes as they are.
             self.catalog
                 .registry
                 .require_upgraded_members("copying an encrypted part into an unencrypted upload")?;

@@ -217,8 +217,8 @@ impl KvRow {
         Siblings::new(values, self.version.seen.clone())
     }
 
-    /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining fields of
-    /// `version`.
+    /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining
+    /// fields of `version`.
     fn with_set(self, sibling_set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
         let (values, seen) = sibling_set.into_parts();
         let siblings = values
@@ -265,8 +265,8 @@ impl Record for KvRow {
     ) -> Self {
         let context = &self.version;
         // The new timestamp must exceed the client's context, even if this replica has not seen
-        // those writes. The vector passed to `assign_version` is the replica's own, because it determines the
-        // actor of the new dot.
+        // those writes. The vector passed to `assign_version` is the replica's own, because it
+        // determines the actor of the new dot.
         let mut base = current.map_or_else(Version::unminted, |current| current.version.clone());
         base.stamp.time = base.stamp.time.max(context.stamp.time);
         let unseen = current.is_none() && context.stamp.time == HybridTime::default();

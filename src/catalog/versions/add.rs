@@ -35,8 +35,8 @@ impl Catalog {
     /// Adds the result of `update` as the current version, and retains the previous version.
     ///
     /// # Errors
-    /// Returns the error of `update`, [`CatalogError::Overtaken`] if the write keeps losing races, or
-    /// an error if too few replicas respond.
+    /// Returns the error of `update`, [`CatalogError::Overtaken`] if the write keeps losing races,
+    /// or an error if too few replicas respond.
     pub(in crate::catalog) async fn add_version(
         &self,
         bucket: &BucketRecord,
@@ -185,8 +185,8 @@ impl Catalog {
             UploadState::Completed { metadata: record, outcome_unknown: false, .. } => {
                 match record.is_same_completion(object) {
                     true => Ok(true),
-                    // The upload was completed with different parts, and that completion may have been
-                    // acknowledged.
+                    // The upload was completed with different parts, and that completion may have
+                    // been acknowledged.
                     false => Err(CatalogError::NoSuchUpload),
                 }
             }

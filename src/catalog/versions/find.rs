@@ -112,8 +112,8 @@ impl Catalog {
         Err(CatalogError::SlowDown { reason })
     }
 
-    /// Returns the ID of the version that has the same upload and parts as `completed`. Returns `None`
-    /// if there is no such version or the bucket is unversioned.
+    /// Returns the ID of the version that has the same upload and parts as `completed`. Returns
+    /// `None` if there is no such version or the bucket is unversioned.
     pub(in crate::catalog) async fn version_of_completion(
         &self,
         bucket: &BucketRecord,
@@ -139,7 +139,8 @@ impl Catalog {
         Ok(name.map(id))
     }
 
-    /// Returns the name of the version row that has the same upload and parts as `completed`, if any.
+    /// Returns the name of the version row that has the same upload and parts as `completed`, if
+    /// any.
     pub(super) async fn version_row_of_completion(
         &self,
         bucket: &BucketRecord,

@@ -26,8 +26,8 @@ pub(super) fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -
 }
 
 impl Catalog {
-    /// Replaces a version's row with the result of `update` in a Paxos round. `update` may be called
-    /// several times and must depend only on its argument.
+    /// Replaces a version's row with the result of `update` in a Paxos round. `update` may be
+    /// called several times and must depend only on its argument.
     ///
     /// # Errors
     /// Returns the error of `update`, or an error if too few replicas respond.

@@ -35,7 +35,8 @@ pub(super) enum PathState {
 #[expect(unsafe_code, reason = "no dependency wraps this ioctl")]
 pub(super) fn unacknowledged(socket: &TcpStream) -> Option<u64> {
     let mut bytes: libc::c_int = 0;
-    // SAFETY: the descriptor is open, and the request writes one `int`. `SIOCOUTQ` is an alias of `TIOCOUTQ`.
+    // SAFETY: the descriptor is open, and the request writes one `int`. `SIOCOUTQ` is an alias of
+    // `TIOCOUTQ`.
     let status = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
     u64::try_from(bytes).ok().filter(|_| status == 0)
 }

@@ -96,8 +96,8 @@ impl RecordCipher {
         Ok(())
     }
 
-    /// Decrypts the next record in place. `ciphertext` holds the ciphertext and tag, and starts with
-    /// the plaintext on return.
+    /// Decrypts the next record in place. `ciphertext` holds the ciphertext and tag, and starts
+    /// with the plaintext on return.
     pub(super) fn decrypt(&mut self, ciphertext: &mut [u8]) -> Result<(), RecordError> {
         let length =
             ciphertext.len().checked_sub(TAG_BYTES).ok_or(RecordError::AuthenticationFailed)?;

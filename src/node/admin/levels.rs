@@ -2,8 +2,8 @@
 
 use crate::replication::Level;
 
-/// Describes the guarantee of `level`. `n` is the bucket's replication factor, and `replicas` is the
-/// actual number of replicas, which is lower in a cluster with fewer than `n` nodes.
+/// Describes the guarantee of `level`. `n` is the bucket's replication factor, and `replicas` is
+/// the actual number of replicas, which is lower in a cluster with fewer than `n` nodes.
 pub(super) fn describe_level(level: Level, replicas: usize, n: u8) -> String {
     let (r, w) = (level.reads(replicas), level.writes(replicas));
     let guarantee = match (level.overlaps(replicas), level.is_sloppy()) {

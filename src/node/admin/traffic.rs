@@ -95,8 +95,8 @@ impl TrafficCounts {
         Some(counts)
     }
 
-    /// Estimates the latency quantile `fraction` in seconds, by linear interpolation within a histogram
-    /// bucket.
+    /// Estimates the latency quantile `fraction` in seconds, by linear interpolation within a
+    /// histogram bucket.
     fn quantile(&self, fraction: f64) -> Option<f64> {
         if self.requests == 0 {
             return None;

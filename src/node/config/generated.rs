@@ -8,7 +8,8 @@
 //! - *The host name changes*, as it does whenever a container is recreated. The node keeps its
 //!   first name.
 //! - *A disk is not mounted.* Completing a configuration writes nothing. The caller invokes
-//!   [`GeneratedSettings::keep`] only after it has established that the directory belongs to this node.
+//!   [`GeneratedSettings::keep`] only after it has established that the directory belongs to this
+//!   node.
 
 use std::fs;
 use std::io::{self, Write};
@@ -115,8 +116,8 @@ impl Config {
     /// Fills in the unset values that a node can generate or derive. `host_name` is the host name.
     ///
     /// # Errors
-    /// Returns a [`GeneratedSettingsError`] if the data directory conflicts with the configuration or cannot be
-    /// read.
+    /// Returns a [`GeneratedSettingsError`] if the data directory conflicts with the configuration
+    /// or cannot be read.
     pub fn complete(
         mut self,
         host_name: &str,
@@ -241,7 +242,8 @@ impl GeneratedSettings {
         settings.keep(directory).map(|()| true)
     }
 
-    /// Saves the settings atomically in `directory`. The caller must hold the lock on that directory.
+    /// Saves the settings atomically in `directory`. The caller must hold the lock on that
+    /// directory.
     ///
     /// # Errors
     /// Returns [`GeneratedSettingsError::File`] if the file cannot be written.

@@ -25,7 +25,8 @@ const BUCKETS: VariableNames =
 /// MinIO's variables that this module reads, each also with the suffix `_FILE`.
 pub(super) const CREDENTIAL_VARIABLES: [&str; 5] =
     [ID.minio, SECRET.minio, BUCKETS.minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
-/// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files exist.
+/// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files
+/// exist.
 const IMAGE_DEFAULT_FILES: [&str; 2] = ["access_key", "secret_key"];
 /// The directory for container secrets, in which MinIO looks up relative file names.
 const CONTAINER_SECRETS: &str = "/run/secrets";

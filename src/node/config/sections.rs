@@ -281,7 +281,8 @@ pub struct Store {
     pub segment_size: ByteCount,
     /// Maximum size of an object that is stored inline with its object record.
     pub inline_max: ByteCount,
-    /// Maximum size of an object that is sent to each replica in one message, and is never erasure-coded.
+    /// Maximum size of an object that is sent to each replica in one message, and is never
+    /// erasure-coded.
     pub attached_max: ByteCount,
     /// Time for which unreferenced object data is retained for reads in progress.
     #[serde(deserialize_with = "duration::deserialize")]

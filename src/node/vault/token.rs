@@ -48,8 +48,8 @@ impl VaultToken {
         self.state.lock().token.clone()
     }
 
-    /// Reads the file again and returns the token. A missing or empty file leaves the token unchanged, because an
-    /// agent may be replacing the file.
+    /// Reads the file again and returns the token. A missing or empty file leaves the token
+    /// unchanged, because an agent may be replacing the file.
     pub(super) async fn reload(&self) -> Secret {
         let Some(file) = &self.file else { return self.current() };
         let path = file.clone();

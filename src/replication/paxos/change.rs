@@ -119,8 +119,8 @@ where
 
 impl Coordinator {
     /// Replaces a row with the result of `update`, which receives the current record and its inline
-    /// bytes. The change is linearizable with all other operations on the row. `update` may be called
-    /// once per Paxos round, so its result must depend only on its arguments.
+    /// bytes. The change is linearizable with all other operations on the row. `update` may be
+    /// called once per Paxos round, so its result must depend only on its arguments.
     ///
     /// # Errors
     /// Returns the errors of [`Coordinator::resolve`], or [`ReplicationError::Damaged`] if the

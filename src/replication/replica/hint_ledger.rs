@@ -110,8 +110,8 @@ impl HintTotals {
         self.recent.entry(target).or_default().add(more);
     }
 
-    /// Replaces the totals of the replica `only_target` with `counted`. If `only_target` is `None`, replaces the
-    /// totals of all replicas.
+    /// Replaces the totals of the replica `only_target` with `counted`. If `only_target` is `None`,
+    /// replaces the totals of all replicas.
     fn replace(&mut self, only_target: Option<NodeId>, counted: BTreeMap<NodeId, HintStats>) {
         self.by_target
             .retain(|target, _| only_target.is_some_and(|only_target| only_target != *target));
@@ -143,8 +143,8 @@ impl HintLedger {
         self.totals.lock().recent.clear();
     }
 
-    /// Replaces the estimate for the replica `only_target` with `counted`. If `only_target` is `None`, replaces the
-    /// estimates for all replicas.
+    /// Replaces the estimate for the replica `only_target` with `counted`. If `only_target` is
+    /// `None`, replaces the estimates for all replicas.
     pub(in crate::replication) fn end_count(
         &self,
         only_target: Option<NodeId>,

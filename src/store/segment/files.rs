@@ -101,7 +101,8 @@ impl SegmentFiles {
         let mut open = self.open.lock();
         open.removed.insert(number);
         let file = open.files.remove(&number);
-        // Closing a removed file frees its blocks and can wait for the disk. Request threads take this lock.
+        // Closing a removed file frees its blocks and can wait for the disk. Request threads take
+        // this lock.
         drop(open);
         drop(file);
         Ok(())

@@ -7,8 +7,8 @@
 //! compaction. Whether a segment can be removed is always decided from the index rows.
 //!
 //! # Invariants
-//! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the batch and
-//!    all its clones have been written or dropped.
+//! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the
+//!    batch and all its clones have been written or dropped.
 //! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
 //!    record is deleted only while the record is still missing. The check and the write happen
 //!    under one lock, which deleting and sealing an extent also take.

@@ -210,7 +210,8 @@ impl QuorumAvailability {
         }
     }
 
-    /// Returns the findings about quorums. `named` must be the result of [`QuorumAvailability::named`].
+    /// Returns the findings about quorums. `named` must be the result of
+    /// [`QuorumAvailability::named`].
     pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
         let WithoutQuorum { all, writes, strong } = named;

@@ -1,4 +1,5 @@
-//! Health findings about anti-entropy repair: unverified partitions, missing bytes and paused repair.
+//! Health findings about anti-entropy repair: unverified partitions, missing bytes and paused
+//! repair.
 
 use crate::admin::{Finding, Redundancy};
 use crate::node::start::Node;

@@ -121,9 +121,9 @@ impl Disks {
         self.inner.slots.read().iter().filter(is_due).map(due).collect()
     }
 
-    /// Records the number of offline disks that still have unflagged extents. [`has_unflagged_missing_extents`]
-    /// reports whether that number is nonzero. The write is not synced, because startup recomputes
-    /// it.
+    /// Records the number of offline disks that still have unflagged extents.
+    /// [`has_unflagged_missing_extents`] reports whether that number is nonzero. The write is not
+    /// synced, because startup recomputes it.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.

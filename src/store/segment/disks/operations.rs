@@ -62,8 +62,8 @@ impl Disks {
     /// directory or id. The change is durable when this returns.
     ///
     /// # Errors
-    /// Returns [`DiskChangeError::NoSuchDisk`], or [`DiskChangeError::NoRoom`] if the disk is online and
-    /// its data does not fit on the other disks.
+    /// Returns [`DiskChangeError::NoSuchDisk`], or [`DiskChangeError::NoRoom`] if the disk is
+    /// online and its data does not fit on the other disks.
     pub async fn retire(&self, name: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let slot = self.find_slot(name)?;
@@ -101,8 +101,8 @@ impl Disks {
     /// was there before. The change is durable when this returns.
     ///
     /// # Errors
-    /// Returns a [`DiskChangeError`] if the directory is not configured, or if it is neither empty nor
-    /// a retired disk.
+    /// Returns a [`DiskChangeError`] if the directory is not configured, or if it is neither empty
+    /// nor a retired disk.
     pub async fn replace(&self, folder: &str) -> Result<(), DiskChangeError> {
         let _roster_guard = self.inner.roster_lock.lock().await;
         let (dependencies, name) = (&self.inner.dependencies, folder.to_owned());

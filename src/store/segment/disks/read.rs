@@ -203,8 +203,8 @@ impl Disks {
     }
 }
 
-/// Calls `query` with the disk that stores an extent, and retries if the extent has moved to another
-/// disk in the meantime.
+/// Calls `query` with the disk that stores an extent, and retries if the extent has moved to
+/// another disk in the meantime.
 fn with_current_disk<T>(
     shared_index: &SharedIndex,
     key: FragmentKey,
