@@ -1,6 +1,5 @@
 //! Delivery of hinted rows to their target replicas.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +9,6 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use crate::causality::HybridTime;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
@@ -75,13 +73,13 @@ struct HintBatch {
 
 /// The hinted handoff service of a node.
 pub struct Hints {
-    coordinator: Coordinator,
+    pub(super) coordinator: Coordinator,
     ledger: Arc<HintLedger>,
     pusher: Arc<dyn ExtentPusher>,
     /// The delivery backoff for each target replica.
     backoff: Mutex<DeliveryBackoff>,
     /// The hints whose rows are corrupt.
-    corrupt: Mutex<CorruptHints>,
+    pub(super) corrupt: Mutex<CorruptHints>,
     /// Serializes counts, because the ledger can track the additions during only one count.
     count_lock: tokio::sync::Mutex<()>,
 }
@@ -136,50 +134,6 @@ impl Hints {
     #[must_use]
     pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
         self.ledger.figures()
-    }
-
-    /// Returns the start time of the oldest hinted write in `partition`, or `None` if there is
-    /// none. The result is exact, because tombstone purging relies on it.
-    ///
-    /// # Errors
-    /// Returns an error if storage fails or a hint is corrupt.
-    pub async fn oldest(
-        &self,
-        partition: Partition,
-    ) -> Result<Option<HybridTime>, ReplicationError> {
-        // Wait for pending commits, so that the scan sees every write admitted before this call.
-        self.coordinator.replica().rows().barrier().await?;
-        let mut oldest = None;
-        let mut corrupt = None;
-        let found = self.coordinator.replica().rows().scan_with(move |meta| {
-            let everything = KeyRange { start: Vec::new(), end: None };
-            meta.scan(Family::Hints, &everything, &mut |key, value| {
-                let (hint_key, hint) = match (HintKey::parse(key), HintRow::decode(value)) {
-                    (Some(hint_key), Ok(hint)) => (hint_key, hint),
-                    _ => {
-                        corrupt = Some("a stored hint is corrupt".to_owned());
-                        return Visit::Next;
-                    }
-                };
-                // The hints of each target are sorted by partition.
-                let target = hint_key.target.as_bytes();
-                match hint_key.partition.cmp(&partition) {
-                    Ordering::Less => Visit::Seek([&target[..], &partition.to_be_bytes()].concat()),
-                    Ordering::Greater => next_prefix(target).map_or(Visit::Stop, Visit::Seek),
-                    Ordering::Equal => {
-                        let least =
-                            oldest.map_or(hint.since, |oldest: HybridTime| oldest.min(hint.since));
-                        oldest = Some(least);
-                        Visit::Next
-                    }
-                }
-            })?;
-            Ok((oldest, corrupt))
-        });
-        match found.await? {
-            (_, Some(corrupt)) => Err(ReplicationError::Damaged(corrupt)),
-            (oldest, None) => Ok(oldest),
-        }
     }
 
     /// Counts the hints for the replica `of`, or for all replicas if it is `None`.

@@ -33,6 +33,7 @@ mod backoff;
 mod corrupt;
 mod count;
 mod delivery;
+mod oldest;
 mod pusher;
 
 pub use delivery::Hints;
