@@ -343,7 +343,7 @@ mod tests {
                 tombstones_purged: 9,
                 leaves_corrected: 0,
                 bytes_sent: 2048,
-                purge_blocked: Some("node 01020304 is away".to_owned()),
+                purge_blocked: Some("node 01020304 is down".to_owned()),
             }],
             silent: vec!["n2".to_owned()],
             unproven: vec![UnverifiedPartition {
@@ -461,7 +461,7 @@ mod tests {
             "255/256 partitions verified in sync",
             "Rows with missing data: 2",
             "n2 did not respond",
-            "Tombstone purging is blocked: node 01020304 is away (reported by n1)",
+            "Tombstone purging is blocked: node 01020304 is down (reported by n1)",
             "17       2/3                never",
         ] {
             assert!(output.contains(expected), "'{expected}' is missing in:\n{output}");

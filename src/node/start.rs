@@ -349,7 +349,10 @@ impl Node {
         tasks.spawn("follow layout", membership.follow_layout().boxed()).detach();
         tasks.spawn("layout version", Arc::clone(self).follow_layout_version().boxed()).detach();
         tasks
-            .spawn("trust in the folder", Arc::clone(self).follow_directory_confirmation().boxed())
+            .spawn(
+                "data directory confirmation",
+                Arc::clone(self).follow_directory_confirmation().boxed(),
+            )
             .detach();
         self.start_workers();
     }

@@ -363,6 +363,10 @@ impl Operation {
         }
         let mut parameters = path_parameters(self.path);
         parameters.extend(self.query.into_iter().flat_map(|query| schemas.query_parameters(query)));
+        // `state` has the type of an object's availability, but the server rejects `complete`.
+        if let Some(state) = parameters.iter_mut().find(|parameter| parameter["name"] == "state") {
+            state["schema"] = json!({ "enum": ["degraded", "unreadable", "lost"] });
+        }
         if !parameters.is_empty() {
             operation["parameters"] = json!(parameters);
         }

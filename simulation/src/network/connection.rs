@@ -157,7 +157,7 @@ impl SimNetwork {
     ) -> Result<Arc<Connection>, String> {
         let Some(to) = self.state.lock().addresses.get(&address).copied() else {
             self.time.sleep(self.options.dial_timeout).await;
-            return Err(format!("nobody answers at {address}"));
+            return Err(format!("no node is listening at {address}"));
         };
         let started = self.time.elapsed();
         let mut pause = self.options.retransmit;

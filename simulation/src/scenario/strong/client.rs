@@ -330,7 +330,7 @@ impl Client {
             match piece {
                 Ok(piece) => bytes.extend_from_slice(&piece),
                 Err(error) => {
-                    self.record_operation("get", 0, "bytes broke off");
+                    self.record_operation("get", 0, "download aborted");
                     return Err(error);
                 }
             }
