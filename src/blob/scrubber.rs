@@ -4,13 +4,13 @@
 //! # Failure handling
 //! - *A chunk that is never read becomes corrupt.* The scrubber detects it and queues a repair
 //!   before the other replicas are also corrupted.
-//! - *Bytes disappear silently*, for example after a lost file or an index restored from elsewhere.
-//!   The scrubber finds the row without its bytes and queues a fetch.
+//! - *Bytes disappear silently*, for example because a file is lost or an index is restored from
+//!   elsewhere. The scrubber finds the row without its bytes and queues a fetch.
 //! - *The node restarts often, or an error aborts a round.* The round's cursor is durable, so the
 //!   round resumes from it.
-//! - *The remnant of an interrupted upload is being fetched while the scrubber deletes it*, because
-//!   its row arrived from another node. The deletion atomically checks that there is no data to
-//!   retain.
+//! - *The scrubber deletes the remnant of an interrupted upload while the node fetches the same
+//!   extent.* The fetch starts when the extent's row arrives from another node. The deletion
+//!   atomically checks that there is no data to retain.
 //! - *The node stores terabytes.* The round is spread evenly over the interval.
 
 use std::collections::BTreeSet;
@@ -174,8 +174,9 @@ impl Scrubber {
         Ok(stored.length.unwrap_or_default())
     }
 
-    /// Registers an extent from the first release, which has no row until it is scrubbed. For an
-    /// erasure-coded extent, also checks that no other replica has the same fragment.
+    /// Registers an extent that Quorate's first release wrote. Such an extent has no row until it
+    /// is scrubbed. For an erasure-coded extent, also checks that no other replica has the same
+    /// fragment.
     async fn check_registration(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         if record.coded.is_some() {

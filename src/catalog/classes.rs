@@ -161,8 +161,8 @@ pub enum ClassFault {
     Disputed(StorageClass),
     /// The cluster has too few nodes for the class's erasure code.
     #[error(
-        "storage class {class} is configured as {code}, which needs {} storage nodes, in {} \
-         zones to survive the loss of a zone; storage nodes available: {nodes}",
+        "storage class {class} is configured as {code}, which needs {} storage nodes (in {} zones, \
+         to survive the loss of a zone); storage nodes available: {nodes}",
         code.fragments(),
         code.fragments().div_ceil(code.parity())
     )]
@@ -242,6 +242,6 @@ mod tests {
         let code = "10+4".parse().unwrap();
         let fault = ClassFault::TooWide { class: StorageClass::Glacier, code, nodes: 6 };
 
-        assert!(fault.to_string().contains("needs 14 storage nodes, in 4 zones"), "{fault}");
+        assert!(fault.to_string().contains("needs 14 storage nodes (in 4 zones"), "{fault}");
     }
 }

@@ -25,7 +25,8 @@ pub enum EncryptionError {
     },
     /// The key generation that encrypts the data was retired.
     #[error(
-        "the data is encrypted under {0}, which was retired: restore it from a backup, or delete it"
+        "the data is encrypted under {0}, which was retired: restore the data from a backup, or \
+         delete it"
     )]
     Retired(KeyGeneration),
     /// This node does not have the key generation, although that generation was not retired.
@@ -69,7 +70,7 @@ pub enum KmsError {
     #[error("Vault rejects the token as expired, revoked or invalid")]
     TokenRejected,
     /// The token's policy does not allow the request.
-    #[error("Vault denies the token access to {path}")]
+    #[error("the Vault token is not allowed to access {path}")]
     PermissionDenied {
         /// The path in the form that Vault policies use.
         path: String,

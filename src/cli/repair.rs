@@ -34,7 +34,7 @@ pub(super) enum RepairCommand {
     Start(StartArgs),
     /// Show repair progress and how many partitions are verified in sync
     Status,
-    /// Stop starting new repair rounds on all nodes that are up
+    /// Pause repair on all nodes that are up, so that they start no new rounds
     Pause,
     /// Resume a paused repair
     Resume,

@@ -22,7 +22,7 @@ pub(super) enum SecretCommand {
     Status,
     /// Re-encrypt all credentials and encryption keys with the new secret, once every member has it
     Rewrap,
-    /// Generate a new secret on a single node that generated its own; the old one is kept as the
+    /// Replace the automatically generated secret of a single node; the old secret is kept as the
     /// previous secret
     Generate,
     /// Remove the previous secret from the node's data directory; fails if anything still depends

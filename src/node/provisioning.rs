@@ -10,7 +10,7 @@
 //!   extra node is noticed.
 //! - *A cluster already exists.* The node logs this once and waits until an operator adds it.
 //! - *The other nodes are down when a node restarts.* The node needs no peer to confirm the
-//!   credential and buckets that it already stores. `peer_readiness.rs` decides whether it is
+//!   credential and buckets that it already stores. `peer_readiness.rs` decides whether the node is
 //!   ready.
 
 use std::collections::BTreeSet;
@@ -31,9 +31,10 @@ use super::admin::init::any_peer_has_layout;
 use super::config::{HostPort, InitialResources, RootCredential};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Time for which exactly the expected nodes must be up before the cluster is initialized.
+/// How long the number of running nodes must equal `cluster.expect` before the cluster is
+/// initialized.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// Time after startup by which gossip has shown whether a cluster exists.
+/// Time that gossip needs after startup to discover an existing cluster.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 /// Maximum wait for other nodes after gossip has reported them as up.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -153,13 +154,14 @@ impl AdminBackend {
             }
             let elapsed = clock.monotonic().since(since);
             match &previous {
-                // If several nodes share these settings, only the node that `cluster.peers` names
+                // If several nodes share these settings, only the node listed in `cluster.peers`
                 // may create a single-node cluster.
                 NodeCount::Complete(_)
                     if expect == 1 && !self.missing_peers(peers).await.is_empty() =>
                 {
                     if elapsed >= DISCOVERY_TIME && last_logged.is_empty() {
-                        last_logged = "waiting for the node that cluster.peers names to initialize the cluster"
+                        last_logged = "waiting for the node in cluster.peers to initialize \
+                                       the cluster"
                             .to_owned();
                         tracing::info!("{last_logged}");
                     }
@@ -271,8 +273,8 @@ impl AdminBackend {
                 tracing::warn!(access_key_id = id, "changed the secret of the root credential");
             }
         }
-        // Only a configured credential replaces earlier ones. A derived credential may just mean
-        // that this one node was started without the setting.
+        // Only a configured credential replaces earlier ones. A derived credential does not,
+        // because this node may just have been started without the setting.
         if root.is_given {
             for former in registry.end_former_roots(id).await? {
                 tracing::warn!(access_key_id = former, "deleted a former root credential");

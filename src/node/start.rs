@@ -150,7 +150,7 @@ impl StoredState {
     ///
     /// # Errors
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
-    /// than the peers remember.
+    /// than the one that the peers last saw.
     pub async fn lay(environment: NodeEnvironment) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&environment.disk), Arc::clone(&environment.entropy));
         let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))

@@ -3,9 +3,9 @@
 //!
 //! # Invariants
 //! 1. An entry is returned only if no row in its range was pending when the scan that created the
-//!    entry began, and no row in its range has been written since. The same condition must hold
-//!    relative to the start of the scan that looks the entry up. The entry therefore matches the
-//!    rows that the second scan would read itself.
+//!    entry began, and no row in its range has been written since. Likewise, no such row may have
+//!    been pending or written since the start of the scan that looks up the entry. The entry
+//!    therefore matches the rows that the second scan would read itself.
 //! 2. The ranges of entries do not overlap.
 //! 3. Memory use is bounded. Dropping or rejecting an entry makes a scan slower but never changes
 //!    its result.

@@ -111,7 +111,7 @@ pub struct Topology {
     pub(super) copying: Arc<RwLock<()>>,
     /// One notifier per worker, signalled when the active layout changes.
     pub(super) layout_changed: [Arc<Notify>; 4],
-    /// The job that a shrinking plan waits for.
+    /// The job that a membership change waits for before it shortens the preference lists.
     pub(super) reencoder: Arc<OnceLock<Arc<dyn Reencoder>>>,
 }
 

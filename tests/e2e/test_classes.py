@@ -134,7 +134,7 @@ def test_a_class_that_the_cluster_cannot_carry_is_refused_with_what_it_needs(con
     s3.create_bucket(Bucket="wide")
     put = {"Bucket": "wide", "Key": "k"}
 
-    with pytest.raises(ClientError, match="InvalidStorageClass.* needs 14 storage nodes, in 4 zones"):
+    with pytest.raises(ClientError, match=r"InvalidStorageClass.* needs 14 storage nodes \(in 4 zones"):
         s3.put_object(**put, Body=b"x", StorageClass="GLACIER")
     with refused("InvalidStorageClass", status=400):
         s3.create_multipart_upload(**put, StorageClass="GLACIER")

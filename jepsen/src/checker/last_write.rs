@@ -99,8 +99,9 @@ fn timestamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
     Some((millis.parse().ok()?, count.parse().ok()?, node))
 }
 
-/// Checks that the final reads of one key agree. The value may change to that of an indeterminate
-/// write, because a read can complete such a write. Returns the number of these changes.
+/// Checks that the final reads of one key agree. The value may change to the value of an
+/// indeterminate write, because a read can complete such a write. Returns the number of these
+/// changes.
 fn check_final_reads_agree<'a>(
     history: &RegisterHistory<'a>,
     finals: &[Access<'a>],

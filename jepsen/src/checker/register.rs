@@ -142,8 +142,9 @@ pub struct RegisterHistory<'a> {
     pub reads: Vec<Access<'a>>,
     /// Writes that definitely failed.
     pub denied: Vec<Access<'a>>,
-    /// The writes of each value, in invocation order. Each element holds the invocation index and
-    /// the position of the write that completed last among the writes so far.
+    /// The writes of each value, in invocation order. Each element holds a write's invocation
+    /// index, and the position of the last write to complete among that write and the writes
+    /// invoked before it.
     sources: BTreeMap<Content, Vec<(u64, usize)>>,
 }
 
@@ -199,10 +200,7 @@ impl<'a> RegisterHistory<'a> {
         let same = |write: &&Access<'_>| write.content == read.content;
         let value = describe(read.content);
         let (message, other) = if let Some(failed) = self.denied.iter().find(same) {
-            (
-                format!("a read returned {value}, which the store had reported as failed"),
-                Some(failed),
-            )
+            (format!("a read returned {value}, but its write was reported as failed"), Some(failed))
         } else if let Some(later) = self.writes.iter().find(same) {
             (format!("a read returned {value} before that write was invoked"), Some(later))
         } else {

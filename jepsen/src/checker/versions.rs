@@ -148,8 +148,8 @@ impl<'a> KeyHistory<'a> {
         }
     }
 
-    /// Finds a version that is listed as newer than a version whose write began after its own write
-    /// completed. Returns both writes.
+    /// Finds versions A and B such that A is listed as newer, although A's write completed before
+    /// B's write began. Returns both writes.
     fn out_of_order(&self, list: &List<'a>) -> Option<(Call<'a>, Call<'a>)> {
         let mut first: Option<Call<'a>> = None;
         for one in &list.listed {

@@ -1,5 +1,6 @@
-//! The schedule of one index shard. It determines when the shard is counted, rewritten, and cleared
-//! for a shrinking plan. This module performs no I/O.
+//! The schedule of one index shard. It determines when the shard's mismatched objects are counted
+//! and rewritten, and when the shard stops blocking a shrinking plan (a membership change that
+//! shortens the preference lists). This module performs no I/O.
 
 use std::time::Duration;
 
@@ -143,7 +144,7 @@ impl Schedule {
         self.is_counted = pass.kind == PassKind::Count;
         self.count_at = now;
         if pass.has_rewritten {
-            // A completion or a tag change may have read a body before it was rewritten.
+            // A multipart completion or a tag change may have read a body before the rewrite.
             self.settled_at = now + self.settle;
         }
         let is_success = match pass.kind {

@@ -25,7 +25,7 @@ pub enum WhenInUse {
 #[derive(Debug, thiserror::Error)]
 pub enum RetireError {
     /// Records depend on the generation, or the count is incomplete.
-    #[error("records may still depend on the generation")]
+    #[error("records may still depend on this key generation")]
     InUse(KeyCensus),
     /// The generation does not exist or is the current one, or the change could not be stored.
     #[error(transparent)]

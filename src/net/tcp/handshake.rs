@@ -30,8 +30,8 @@ const FIRST_RECORD_BYTES: usize = 32 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SessionId([u8; 16]);
 
-/// Identifier of a TCP connection, unique among those that one endpoint dialled for a QUIC
-/// connection.
+/// Identifier of a TCP connection. It is unique among the TCP connections that one endpoint dialled
+/// for a QUIC connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::net) struct TcpConnectionId(pub(super) u16);
 

@@ -52,7 +52,7 @@ impl Config {
 }
 
 impl FilelessMode {
-    /// Returns the defaults that differ from those of a configuration file.
+    /// Returns the defaults that differ from the defaults used with a configuration file.
     fn defaults(self, user_info: StartingUser<'_>) -> Vec<(&'static str, String)> {
         let mut defaults: Vec<(&'static str, String)> = Vec::new();
         let mut set = |variable, value: &str| defaults.push((variable, value.to_owned()));

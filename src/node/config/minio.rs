@@ -160,8 +160,8 @@ fn is_match(pattern: &str, name: &str) -> bool {
     name == pattern || (pattern.ends_with('_') && name.starts_with(pattern))
 }
 
-/// Returns whether a variable in [`UNSUPPORTED`] enables its feature. `EC:0` requests no
-/// redundancy, so it does not.
+/// Returns whether a variable in [`UNSUPPORTED`] enables its feature. The value `EC:0` counts as
+/// disabled, because it requests no redundancy.
 fn enables_feature(name: &str, value: &str) -> bool {
     match name {
         AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,

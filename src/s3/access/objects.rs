@@ -16,8 +16,9 @@ use crate::types::Key;
 use super::authorize::{Access, Permit};
 
 impl Access {
-    /// Checks that the caller may learn what the condition of a write or delete reveals about the
-    /// object. Permission to overwrite or delete an object does not imply permission to read it.
+    /// Checks that the caller may read the object, if the condition of a write or delete would
+    /// reveal more than the object's existence. Permission to overwrite or delete an object does
+    /// not imply permission to read it.
     ///
     /// # Errors
     /// Returns `AccessDenied` or a catalog error.
@@ -38,8 +39,8 @@ impl Access {
         let found = catalog.head_object(permit.bucket_for_lookup(), key, permit.version()).await;
         match found.map_err(S3Error::from) {
             Ok((record, _)) => permit.check_object(&record.settings),
-            // A missing object reveals nothing. The operation handles that case itself, and it also
-            // occurs when a request is retried.
+            // A missing object reveals nothing. The object can be missing because the request is a
+            // retry, and the operation handles that case itself.
             Err(error) if matches!(error.status().as_u16(), 404 | 405) => Ok(()),
             Err(error) => Err(error),
         }

@@ -203,7 +203,7 @@ fn is_api_header(name: &str) -> bool {
     name.starts_with("x-amz-") || name.starts_with("x-quorate-")
 }
 
-/// Returns the browser's request headers without those that describe an object, because no
+/// Returns the browser's request headers. Headers that describe an object are removed, because no
 /// signature covers them. `x-amz-*` and `x-quorate-*` headers are rejected for the same reason.
 fn browser_headers(post: &HeaderMap) -> Result<HeaderMap, S3Error> {
     let is_forbidden = |name: &&str| is_api_header(name) && *name != "x-amz-user-agent";

@@ -226,8 +226,8 @@ fn select_part(record: &ObjectRecord, number: u16) -> Result<Selection, S3Error>
         // upload.
         if index + 1 == usize::from(number) {
             let range = start..start + part.size;
-            // The checksum value covers only this part, but the reported type is that of the
-            // object's checksum.
+            // The checksum value covers only this part, but the reported type is the checksum type
+            // of the object's checksum.
             let kind = record.checksums.first().map(|sum| sum.kind);
             let typed = |sum: &Checksum| Checksum { kind: kind.unwrap_or(sum.kind), ..sum.clone() };
             let checksums = part.checksums().map(typed).collect();

@@ -294,9 +294,10 @@ impl CompactionState {
         }
     }
 
-    /// Selects the segments with the most dead bytes among those that reach the threshold and whose
-    /// live bytes fit into `free_space`. If there is more than one victim, their live bytes must
-    /// fit into half of `free_space`, because no victim frees space until the round ends.
+    /// Selects the segments with the most dead bytes among the segments that reach the threshold
+    /// and whose live bytes fit into `free_space`. If there is more than one victim, their live
+    /// bytes must fit into half of `free_space`, because no victim frees space until the round
+    /// ends.
     fn choose_victims(
         &self,
         segments: &[(SegmentNumber, SegmentUsage)],
@@ -556,7 +557,7 @@ impl Inner {
         .await
     }
 
-    /// Removes the files of `segments`. Blocks.
+    /// Removes the files of `segments`. Blocks the calling thread.
     fn unlink(&self, segments: BTreeSet<SegmentNumber>) -> Result<CompactionReport, StoreError> {
         let mut report = CompactionReport::default();
         for number in segments {

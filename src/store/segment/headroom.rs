@@ -98,7 +98,7 @@ impl SpaceEstimate {
 }
 
 impl Headroom {
-    /// Creates the estimate from a first measurement of the disk. Blocks.
+    /// Creates the estimate from a first measurement of the disk. Blocks the calling thread.
     pub(super) fn open(files: Arc<SegmentFiles>, reserve: Reserve) -> Result<Self, StoreError> {
         let space = files.disk().space()?;
         let estimate = Mutex::new(SpaceEstimate { space, written: 0, is_rejecting: false });

@@ -144,7 +144,8 @@ impl SegmentLog {
     }
 }
 
-/// Implements [`SegmentLog::held`] for one disk, or for all disks if `disk` is `None`. Blocks.
+/// Implements [`SegmentLog::held`] for one disk, or for all disks if `disk` is `None`. Blocks the
+/// calling thread.
 pub(super) fn list_stored_extents(
     meta: &dyn MetaStore,
     disk: Option<DiskId>,

@@ -84,7 +84,7 @@ impl Reader {
         Some(CachedExtent { reader: Arc::clone(self), key, runs })
     }
 
-    /// Reads one chunk from the location given by `runs`. Blocks.
+    /// Reads one chunk from the location given by `runs`. Blocks the calling thread.
     ///
     /// If compaction or a new seal has moved the chunk, the read follows the current index row.
     /// Returns `None` if the extent has been deleted.
@@ -121,7 +121,7 @@ impl Reader {
     }
 
     /// Reads a prefix of `chunks` in order, up to `READ_BYTES_MAX` and at least one chunk. Stops
-    /// early if the extent has been deleted. Blocks.
+    /// early if the extent has been deleted. Blocks the calling thread.
     pub(super) fn read_many(
         &self,
         key: FragmentKey,
@@ -229,7 +229,7 @@ impl CachedExtent {
     }
 }
 
-/// Reads and verifies the record of one chunk. Blocks.
+/// Reads and verifies the record of one chunk. Blocks the calling thread.
 pub(super) fn read_checked(
     files: &SegmentFiles,
     disk: DiskId,

@@ -88,7 +88,7 @@ pub(super) struct RecoveredLog {
     pub(super) lengths: BTreeMap<SegmentNumber, u64>,
 }
 
-/// Recovers the log of `disk`. Blocks.
+/// Recovers the log of `disk`. Blocks the calling thread.
 pub(super) fn recover(
     files: &SegmentFiles,
     meta: &dyn MetaStore,

@@ -59,7 +59,7 @@ pub(super) struct SegmentScan {
     pub(super) first_offsets: BTreeMap<FragmentKey, u64>,
 }
 
-/// Scans `file`, starting at offset `from`. Blocks.
+/// Scans `file`, starting at offset `from`. Blocks the calling thread.
 pub(super) fn scan(
     file: Arc<dyn DiskFile>,
     disk: DiskId,

@@ -58,7 +58,7 @@ impl SharedIndex {
     }
 
     /// Detaches `disk`. After this returns, no new row can point to the disk, even if its writer
-    /// resumes from a hung sync. Blocks.
+    /// resumes from a hung sync. Blocks the calling thread.
     pub(super) fn detach(&self, disk: DiskId) {
         let _sealing = self.sealing.lock();
         self.trackers.lock().remove(&disk);
@@ -89,7 +89,7 @@ impl SharedIndex {
     }
 
     /// Writes `rows`, which assign these extents to `disk`, and deletes the extents from their
-    /// previous disks. Blocks.
+    /// previous disks. Blocks the calling thread.
     pub(super) fn take_over(
         &self,
         disk: DiskId,
@@ -111,7 +111,7 @@ impl SharedIndex {
     }
 
     /// Deletes the index row of an extent that has no extent record. Returns false if it has a
-    /// record. Blocks.
+    /// record. Blocks the calling thread.
     pub(super) fn delete_unsealed(&self, key: FragmentKey) -> Result<bool, StoreError> {
         let _sealing = self.sealing.lock();
         if self.meta.get(Family::Extents, &extent_key(key))?.is_some() {

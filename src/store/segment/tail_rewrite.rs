@@ -19,7 +19,7 @@ const WINDOW_BYTES: u64 = 1 << 20;
 /// Granularity in bytes at which unreadable ranges are skipped.
 const SECTOR_BYTES: u64 = 4096;
 
-/// Rewrites and syncs the readable bytes of `file`, starting at `from`. Blocks.
+/// Rewrites and syncs the readable bytes of `file`, starting at `from`. Blocks the calling thread.
 pub(super) fn rewrite_tail(file: &dyn DiskFile, from: u64) -> Result<(), StoreError> {
     let length = file.length()?;
     if from >= length {

@@ -74,7 +74,7 @@ impl UnregisteredQueue {
         has_capacity
     }
 
-    /// Returns up to `max` extents that have a row. Blocks.
+    /// Returns up to `max` extents that have a row. Blocks the calling thread.
     pub(super) fn next_batch(
         &self,
         meta: &dyn MetaStore,

@@ -155,7 +155,7 @@ impl UsageState {
 
 impl UsageTracker {
     /// Computes the usage of each segment from the index rows. `segments` gives the file lengths.
-    /// Blocks.
+    /// Blocks the calling thread.
     pub(super) fn open(
         disk: DiskId,
         meta: Arc<dyn MetaStore>,
@@ -240,7 +240,7 @@ impl UsageTracker {
     }
 
     /// Deletes the index row of an extent that has no extent record. Returns false if it has a
-    /// record or is being sealed or deleted. Blocks.
+    /// record or is being sealed or deleted. Blocks the calling thread.
     pub(super) fn delete_unsealed(&self, key: FragmentKey) -> Result<bool, StoreError> {
         // A seal pins the extent while it writes its rows. Either that write has finished and the
         // record exists, or it starts after this lock is released and its new row is retained.
@@ -381,7 +381,7 @@ impl UsageTracker {
         self.state.lock().segments.insert(number, segment);
     }
 
-    /// Returns the members of `segments` that no index row points to. Blocks.
+    /// Returns the members of `segments` that no index row points to. Blocks the calling thread.
     ///
     /// # Errors
     /// Returns an error if a row cannot be read or decoded, because that row could point to any
@@ -399,7 +399,8 @@ impl UsageTracker {
         Ok(segments)
     }
 
-    /// Visits the rows of sealed extents in `Family::Chunks` after the key `after`. Blocks.
+    /// Visits the rows of sealed extents in `Family::Chunks` after the key `after`. Blocks the
+    /// calling thread.
     ///
     /// # Errors
     /// Returns an error if a row cannot be read or decoded.

@@ -122,7 +122,7 @@ impl Writer {
         self.stopped.as_ref()
     }
 
-    /// Writes a group of requests and replies to its seals. Blocks.
+    /// Writes a group of requests and replies to its seals. Blocks the calling thread.
     pub(super) fn write(&mut self, requests: Vec<Request>) {
         let mut group = Group::default();
         for Request { work, permit } in requests {

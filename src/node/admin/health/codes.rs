@@ -130,9 +130,9 @@ health_codes! {
         action: "Run `quorate disk list` to see the reason. Mount the correct, empty disk there and \
             run `quorate disk replace PATH`.";
     DataDirectoryRolledBack = "FOLDER_ROLLED_BACK", Critical,
-        meaning: "The queried node's data directory is older than its peers remember, because a \
-            snapshot was restored or the disk lost fsynced writes. The node stops, because it may \
-            have lost writes that it acknowledged.",
+        meaning: "The queried node's data directory is older than the one that its peers last saw, \
+            because a snapshot was restored or the disk lost fsynced writes. The node stops, \
+            because it may have lost writes that it acknowledged.",
         action: "Empty the node's data directory and every directory in `node.disks`, then start the \
             node once with `--rebuild`.";
     DuplicateNodes = "NODES_ALIKE", Warning,
@@ -166,7 +166,8 @@ health_codes! {
         meaning: "In some partitions, fewer than a majority of the replicas can vote in Paxos rounds. \
             Requests for `strong` keys in those partitions return 503.",
         action: "Start all nodes and keep them running. A restarted node votes again once it has \
-            reached a majority of the members, and a rebuilt node once all members are up together.";
+            reached a majority of the members. A rebuilt node votes again once all members are up \
+            at the same time.";
     NoVote = "NO_VOTE", Warning,
         meaning: "A rebuilt node cannot vote in Paxos rounds yet, so `strong` requests need a \
             majority of all replicas without it.",
@@ -200,8 +201,8 @@ health_codes! {
         action: "Start the nodes that the finding names, and keep all nodes running until their \
             replicas have caught up.";
     PlanStalled = "PLAN_STALLED", Warning,
-        meaning: "A membership change is waiting for a node that is down, is paused, or has stopped \
-            moving partitions.",
+        meaning: "A membership change is paused, has stopped moving partitions, or is waiting for \
+            a node that is down.",
         action: "Run `quorate transfers` to see the cause. Start any node that is down, and resume \
             repair if it is paused.";
     Rebuilding = "REBUILDING", Warning,
@@ -221,14 +222,14 @@ health_codes! {
             missed when it returns.",
         action: "Start the nodes that are down.";
     VaultKeyUnusable = "VAULT_KEY_UNUSABLE", Conditional,
-        meaning: "A Vault key is missing, cannot encrypt, or has a needed version disabled. The \
-            finding is critical if stored objects cannot be read.",
+        meaning: "A Vault key is missing or cannot encrypt, or a required version of the key is \
+            disabled. The finding is critical if stored objects cannot be read.",
         action: "Check `vault.mount`. Restore the key in Vault, or lower its \
             `min_decryption_version` and run `quorate encryption rewrap`.";
     VaultPermissionDenied = "VAULT_PERMISSION_DENIED", Conditional,
         meaning: "The policy of the Vault token does not allow a path that a node needs. The finding \
             is critical if stored objects cannot be read.",
-        action: "Add the path that the finding names to the token's policy, and check `vault.mount`.";
+        action: "Allow the reported path in the token's policy, and check `vault.mount`.";
     VaultSealed = "VAULT_SEALED", Conditional,
         meaning: "Vault is sealed. The finding is critical if the reporting node has read or written \
             an object under a Vault key since it started.",

@@ -62,7 +62,8 @@ pub(super) struct Discovery {
     pub(super) unused: BTreeMap<String, String>,
 }
 
-/// Examines every configured directory, initializes new disks and updates the roster. Blocks.
+/// Examines every configured directory, initializes new disks and updates the roster. Blocks the
+/// calling thread.
 pub(super) fn discover(
     dependencies: &DisksDependencies,
     mut roster: Roster,
@@ -171,7 +172,8 @@ fn duplicate_disk_error(one: &str, other: &str) -> StoreError {
     StoreError::Io { action: "use", path: other.into(), reason }
 }
 
-/// Determines the contents of the directory `name` without writing to it. Blocks.
+/// Determines the contents of the directory `name` without writing to it. Blocks the calling
+/// thread.
 pub(super) fn examine(
     dependencies: &DisksDependencies,
     name: &str,
@@ -206,7 +208,7 @@ pub(super) fn examine(
     examined.unwrap_or_else(|error| DirectoryContents::Unusable(error.to_string()))
 }
 
-/// Reads the label file of a directory. Blocks.
+/// Reads the label file of a directory. Blocks the calling thread.
 pub(super) fn read_label(directory: &dyn Disk) -> Result<Label, StoreError> {
     let bytes = directory.open(LABEL_FILE, Create::MustExist)?.read_new(0, LABEL_BYTES_MAX)?;
     let label: Label = serde_json::from_slice(&bytes).map_err(|error| corruption_error(&error))?;
@@ -223,7 +225,7 @@ fn corruption_error(reason: &dyn std::fmt::Display) -> StoreError {
 }
 
 /// Initializes a directory without segments as a new disk. The disk joins the roster when `changes`
-/// is written, and until then the directory still counts as empty. Blocks.
+/// is written, and until then the directory still counts as empty. Blocks the calling thread.
 pub(super) fn initialize_disk(
     dependencies: &DisksDependencies,
     name: &str,
@@ -245,7 +247,7 @@ pub(super) fn initialize_disk(
     Ok(DiscoveredDisk { id, entry, found: Ok(directory) })
 }
 
-/// Removes the segments of a retired disk. Blocks.
+/// Removes the segments of a retired disk. Blocks the calling thread.
 pub(super) fn remove_segments(directory: &dyn Disk) -> Result<(), StoreError> {
     for file in directory.list()?.iter().filter(|file| SegmentNumber::parse(file).is_some()) {
         directory.remove(file)?;

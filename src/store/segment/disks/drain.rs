@@ -225,7 +225,7 @@ impl Disks {
         }
     }
 
-    /// Counts the extents on `disk`. Blocks.
+    /// Counts the extents on `disk`. Blocks the calling thread.
     fn count_extents(&self, disk: DiskId) -> Result<u64, StoreError> {
         let mut extents = 0;
         self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, _| {
@@ -236,7 +236,7 @@ impl Disks {
     }
 
     /// Fences a disk. After this returns, no new row can point to the disk, but its log remains
-    /// readable. Blocks.
+    /// readable. Blocks the calling thread.
     pub(super) fn fence(&self, slot: &Slot) {
         if let Some(log) = &slot.log {
             let (path, reason) =
@@ -258,7 +258,8 @@ impl Disks {
         drop(log);
     }
 
-    /// Fences and closes an empty disk, and completes its retirement if it is retiring. Blocks.
+    /// Fences and closes an empty disk, and completes its retirement if it is retiring. Blocks the
+    /// calling thread.
     fn release_disk(&self, disk: DiskId) -> Result<(), StoreError> {
         let Some(slot) = self.with_slot(disk, Slot::clone) else { return Ok(()) };
         let working = slot.online_log().cloned();
@@ -286,7 +287,7 @@ impl Disks {
     }
 }
 
-/// Checks that `directory` holds `disk`, can sync and can create a file. Blocks.
+/// Checks that `directory` holds `disk`, can sync and can create a file. Blocks the calling thread.
 fn probe(directory: &dyn Disk, disk: DiskId) -> Result<(), StoreError> {
     if read_label(directory)?.disk != disk {
         let reason = "the directory now holds a different disk".to_owned();

@@ -14,8 +14,8 @@ use crate::store::segment::headroom::WriteSource;
 use crate::types::{ByteCount, DiskId};
 
 /// The reason why a disk was not retired or replaced. A rejected command changes nothing, with two
-/// exceptions: a storage failure may leave it partly applied, and an offline disk that is no longer
-/// in its directory may have been closed.
+/// exceptions. A storage failure may leave the command partly applied. The command may also have
+/// closed an offline disk that is no longer in its directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskChangeError {
     /// No disk has the given directory or id.
@@ -148,7 +148,7 @@ impl Disks {
     }
 
     /// Initializes the directory `name` as a new disk, and marks its previous disks as retiring in
-    /// the same write. Blocks.
+    /// the same write. Blocks the calling thread.
     fn install_replacement(&self, name: &str) -> Result<DiscoveredDisk, DiskChangeError> {
         let (dependencies, mut changes) = (&self.inner.dependencies, Batch::new());
         let old = self.close_previous_disks(name)?;
@@ -190,7 +190,7 @@ impl Disks {
     }
 
     /// Closes the previous disks of the directory `name`, which releases its lock, and returns
-    /// their ids. Blocks.
+    /// their ids. Blocks the calling thread.
     fn close_previous_disks(&self, name: &str) -> Result<Vec<DiskId>, DiskChangeError> {
         let is_in_directory =
             |slot: &&Slot| slot.entry.directory == name && slot.entry.role != Role::Retired;
