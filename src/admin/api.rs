@@ -24,7 +24,8 @@ const fn default_wait_seconds() -> u32 {
     60
 }
 
-/// The layout of an initialized cluster, whether this request or an earlier one created it.
+/// The layout of the initialized cluster. Either this request or an earlier request created the
+/// layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitReport {
     /// The cluster ID.
@@ -152,7 +153,8 @@ pub struct BucketInfo {
     /// The mode of the key-value API in this bucket.
     #[serde(default)]
     pub kv: KvMode,
-    /// The bucket epoch. It increases with each change to the bucket that fences off older writes.
+    /// The bucket epoch, a counter that increases when a change to the bucket requires replicas to
+    /// reject writes from before that change.
     #[serde(default)]
     pub epoch: u64,
     /// The replication factor.
@@ -163,8 +165,8 @@ pub struct BucketInfo {
     pub w: u8,
     /// A description of the guarantees that `n`, `r` and `w` provide.
     pub label: String,
-    /// The number of nodes that can be destroyed at once, before repair runs, without losing an
-    /// acknowledged write.
+    /// The number of nodes that can be destroyed at once without losing an acknowledged write,
+    /// assuming that repair has not run yet.
     pub survives: u8,
     /// The number of replicas that store a write durably before it is acknowledged. An acknowledged
     /// write is lost only if that many nodes are destroyed before repair runs.
@@ -184,8 +186,8 @@ pub struct BucketInfo {
     /// The bucket's current usage; `null` in bucket lists.
     #[serde(default)]
     pub holds: Option<StorageAmount>,
-    /// The open multipart uploads, whose bytes count towards quotas in addition to `holds`; `null`
-    /// in bucket lists.
+    /// The open multipart uploads; `null` in bucket lists. Their bytes count towards quotas, in
+    /// addition to the stored data in `holds`.
     #[serde(default)]
     pub open_uploads: Option<OpenUploads>,
     /// The data that remains to be re-encoded; `null` in bucket lists.
@@ -217,8 +219,8 @@ pub struct WriteInfo {
     pub etag: Option<String>,
     /// The timestamp of the concurrent write that replaced this one; `null` for the current write.
     pub lost_to: Option<String>,
-    /// The version vector of the current write. Each entry has an actor, written as
-    /// `node.boot.stint`, and its counter.
+    /// The version vector of the current write. Each entry has an actor (a writer) and its counter.
+    /// An actor is written as `node.boot.stint`: the node, its boot count and the actor epoch.
     #[serde(default)]
     pub vector: Vec<String>,
 }

@@ -20,8 +20,8 @@ pub struct PartitionsReport {
 pub struct PartitionInfo {
     /// The current replicas in preference order, as indexes into `nodes`.
     pub owners: Vec<usize>,
-    /// The replicas in the target layout of the running plan, as indexes into `nodes`; omitted if
-    /// they equal `owners`.
+    /// The replicas that the partition will have after the current membership change, as indexes
+    /// into `nodes`; omitted if they equal `owners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Vec<usize>>,
     /// The time since all replicas were last verified in sync, in seconds; `null` if they never

@@ -28,9 +28,9 @@ use super::workers::WorkersReport;
 /// handlers call it.
 #[async_trait]
 pub trait ClusterControl: Send + Sync + 'static {
-    /// Waits for the expected number of nodes, creates layout version 1, and returns once all of
-    /// those nodes have stored it durably. If a layout with that many nodes already exists, returns
-    /// the existing layout.
+    /// Waits for the expected number of nodes and creates layout version 1. Returns once all of
+    /// those nodes have stored the layout durably. If a layout with that many nodes already exists,
+    /// returns the existing layout.
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError>;
 
     /// Returns this node's view of the cluster. The call also works before `init` and never waits

@@ -54,8 +54,9 @@ pub struct EncryptionKeyInfo {
     pub is_newest: bool,
 }
 
-/// The body of `POST /v1/encryption/rewrap`, which rewraps the data keys of one page of a bucket's
-/// objects, versions, open uploads and values under the newest key generations.
+/// The body of `POST /v1/encryption/rewrap`, which rewraps data keys under the newest key
+/// generations. Each request processes one page of a bucket's objects, versions, open uploads and
+/// values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapRequest {
     /// The bucket name.
@@ -71,7 +72,7 @@ pub struct RewrapReport {
     /// The number of records that were checked.
     pub seen: u64,
     /// The number of records that were rewrapped. Clients can change records concurrently, so
-    /// repeat until a full pass rewraps none.
+    /// repeat the pass over the bucket until a full pass rewraps no record.
     pub rewrapped: u64,
     /// The records that still use an old generation and the nodes that were not checked, each with
     /// the reason.
@@ -134,8 +135,8 @@ pub struct RetireRequest {
     pub name: KeyName,
     /// The generation number. The newest generation cannot be retired.
     pub generation: u32,
-    /// Whether to retire the generation even if records depend on it or cannot all be counted.
-    /// Dependent records become permanently unreadable. The default is `false`.
+    /// Whether to retire the generation even if records depend on it or the count of those records
+    /// is incomplete. Dependent records become permanently unreadable. The default is `false`.
     #[serde(default)]
     pub force: bool,
 }

@@ -230,7 +230,7 @@ pub struct ClusterStatus {
     /// The partitions that lack a quorum, and the nodes that they are waiting for.
     #[serde(default)]
     pub without_quorum: WithoutQuorum,
-    /// The progress of the running plan; `null` if no membership change is in progress.
+    /// The progress of the current membership change; `null` if no change is in progress.
     #[serde(default)]
     pub plan: Option<PlanProgress>,
     /// The ID of the responding node.
@@ -300,7 +300,8 @@ pub struct RingReport {
     pub partitions: u32,
     /// The replication factor that this report assumes.
     pub n: u8,
-    /// The highest ratio of `owns` to `fair` among all nodes. 1 is a perfect balance.
+    /// The highest ratio of `owns` to `fair` among all nodes. A value of 1 means that the ring is
+    /// perfectly balanced.
     pub balance: f64,
     /// The number of partitions whose replicas span as many zones as possible.
     pub zone_spread: u32,

@@ -112,8 +112,8 @@ pub struct BucketLoss {
     /// The partitions that lost all replicas of this bucket's metadata, excluding acknowledged
     /// losses.
     pub partitions: Vec<u32>,
-    /// The number of the bucket's index shards in those partitions. Requests for their objects and
-    /// values return 404, and their keys cannot be listed.
+    /// The number of the bucket's index shards in those partitions. Requests for objects and values
+    /// in these shards return 404, and listings omit the keys in these shards.
     pub lost_shards: u16,
     /// The total number of index shards in the bucket.
     pub shards: u16,

@@ -55,10 +55,10 @@ pub struct RepairRun {
     pub started_unix_ms: u64,
     /// The time since the start, in seconds.
     pub elapsed_seconds: u64,
-    /// The number of partitions that were verified across all replicas since the start.
+    /// The number of partitions that were verified across all replicas since this repair started.
     pub done: u32,
-    /// The number of partitions that were compared since the start but not fully verified, because
-    /// replicas were down or data is missing.
+    /// The number of partitions that were compared since this repair started but were not fully
+    /// verified, because replicas were down or data is missing.
     #[serde(default)]
     pub short: u32,
     /// The estimated remaining time at the current rate, in seconds; `null` until a partition is

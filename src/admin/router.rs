@@ -176,7 +176,8 @@ async fn plan(State(control): Control) -> ApiResult<PlanReport> {
     control.plan(StageRequest { wishes: Vec::new() }).await.map(Json)
 }
 
-/// Previews a commit of the staged changes plus the changes in the request, without staging them.
+/// Previews a commit of the staged changes plus the changes in the request. The changes in the
+/// request are not staged.
 async fn plan_with(
     State(control): Control,
     request: Result<Json<StageRequest>, JsonRejection>,

@@ -76,8 +76,9 @@ async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> an
     Ok(())
 }
 
-/// Checks a cancellation on a node that runs an earlier release. Such a node has no cancellation
-/// plan and no safety check, and it drops new members that are down.
+/// Checks whether a cancellation is safe when the responding node runs an earlier release. Such a
+/// node offers no cancellation plan and performs no safety check. When it cancels, it drops new
+/// members that are down.
 async fn review_without_plan(admin: &AdminClient, args: &CancelArgs) -> anyhow::Result<()> {
     let status: ClusterStatus = admin.get("/v1/status").await?;
     if args.force || status.nodes.iter().all(|node| node.liveness == Liveness::Up) {

@@ -89,7 +89,8 @@ impl AdminClient {
         let response = self.send(Method::GET, path, Bytes::new()).await?;
         match String::from_utf8_lossy(&response.body).trim() {
             _ if response.status.is_success() => Ok(()),
-            // An empty or markup body may come from a server that is not Quorate.
+            // A response body that is empty or contains markup may come from a server that is not
+            // Quorate.
             message if message.is_empty() || message.starts_with('<') => {
                 bail!("{} returned {} for {path}", self.endpoint, response.status)
             }

@@ -22,8 +22,8 @@ use super::value_parsers;
 
 /// Configuration file of the packaged system service.
 const SERVICE_CONFIG_FILE: &str = "/etc/quorate/quorate.toml";
-/// The data directory variable and its value in Quorate's container image. That value counts as a
-/// default, not as an explicit choice.
+/// The name of the environment variable for the data directory, and the value that Quorate's
+/// container image gives it. That value counts as a default, not as an explicit choice.
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Sources of a node's configuration, in addition to environment variables.
@@ -52,7 +52,7 @@ pub(super) struct ResolvedConfig {
     pub(super) config: Config,
     pub(super) generated: Option<GeneratedSettings>,
     pub(super) initial_resources: InitialResources,
-    /// Mode of a node that runs without a configuration file, or `None` if it has a file.
+    /// Mode of a node that runs without a configuration file, or `None` if the node has a file.
     pub(super) fileless: Option<FilelessMode>,
 }
 

@@ -105,8 +105,9 @@ pub(super) async fn run(
             return Ok(Report::formatted(output, &total, render_total)?.exit(exit));
         }
         EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
-            // Nodes that run an earlier release lack this route, so they cannot retire a generation
-            // without counting its dependents.
+            // Nodes that run an earlier release lack this route. The request therefore fails on
+            // such a node, instead of retiring the generation without a count of the dependent
+            // records.
             let request = RetireRequest { name, generation, force: lose_what_it_opens };
             let admin = admin.with_timeout(COUNT_TIMEOUT);
             let report: RetireReport = admin.post("/v1/encryption/retire", &request).await?;

@@ -56,8 +56,8 @@ pub(super) enum KeyCommand {
         /// Allow writing, tagging and deleting objects
         #[arg(long, group = "rights")]
         write: bool,
-        /// Allow everything that the bucket owner can do, including changing settings and policy
-        /// and deleting the bucket
+        /// Allow everything that the bucket owner can do, including changing the bucket's settings
+        /// and policy, and deleting the bucket
         #[arg(long, group = "rights")]
         owner: bool,
     },

@@ -1,5 +1,5 @@
-//! Compatibility with MinIO's command line, so that a Compose file that runs
-//! `minio --quiet server /data` still works after only its image is replaced.
+//! Compatibility with MinIO's command line. A Compose file that runs `minio --quiet server /data`
+//! still works if the user changes only the image.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -55,8 +55,8 @@ impl MinioFlags {
     /// Applies the flags that have a Quorate equivalent.
     ///
     /// # Errors
-    /// Returns an error if MinIO would have served HTTPS, because the node would serve plain HTTP
-    /// on the same port.
+    /// Returns an error if MinIO would have served HTTPS with these flags. The node would otherwise
+    /// serve plain HTTP on the same port.
     pub(super) fn apply(&self, mut source: ConfigSource) -> anyhow::Result<ConfigSource> {
         let legacy = self.config_dir.as_ref().map(|directory| directory.join("certs"));
         let certificate = self.certs_dir.clone().or(legacy).map(|it| it.join("public.crt"));
@@ -100,8 +100,8 @@ impl MinioFlags {
 }
 
 /// Converts a MinIO-style `server` command line to Quorate's syntax. Removes a leading `minio`,
-/// which the entry point of MinIO's image accepts, and moves MinIO's global flags after `server`.
-/// Other commands are unchanged.
+/// which the entry point of MinIO's image accepts. Also moves MinIO's global flags to the position
+/// after `server`. Other commands are unchanged.
 pub(super) fn normalize_args(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.collect();
     let is_minio = |word: &OsString| word == "minio" || word == "/usr/bin/minio";

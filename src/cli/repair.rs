@@ -15,8 +15,8 @@ use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{self, Table, format_duration, or_dash};
 
-/// Time without progress after which `--wait` gives up once every partition has been compared. The
-/// remaining partitions have replicas that are down or data that is lost.
+/// Time without progress after which `--wait` gives up, if every partition has been compared. Any
+/// partition that is still unverified at that point has a replica that is down or has lost data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time without progress after which `--wait` gives up if some partitions have not been compared
@@ -111,8 +111,8 @@ async fn wait(
 /// Tracker that decides when to stop waiting for a repair run.
 struct StallDetector {
     deadline: Option<Monotonic>,
-    /// Latest progress counters: partitions verified, partitions compared with replicas missing,
-    /// and rows with missing data.
+    /// Latest progress counters: the verified partitions, the partitions that were compared without
+    /// all of their replicas, and the rows with missing data.
     counters: (u32, u32, u64),
     /// Time of the last progress.
     last_progress: Monotonic,
@@ -140,8 +140,8 @@ impl StallDetector {
         if report.nodes.iter().any(|node| node.building || node.rounds_under_way > 0) {
             self.last_active = now;
         }
-        // The first build of a node's Merkle trees can take a long time and changes no counter, so
-        // it counts as progress.
+        // The first build of a node's Merkle trees can take a long time and changes no counter. A
+        // running build therefore counts as progress.
         if report.nodes.iter().any(|node| node.building) {
             self.last_progress = now;
         }

@@ -65,7 +65,8 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.event_interval(EVENT_INTERVAL).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    // The bulk threads must be dropped before the runtime, so they are declared after it.
+    // The bulk transfer threads must be dropped before the runtime. Variables are dropped in
+    // reverse order, so the threads are declared after the runtime.
     let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
     runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))))
 }
@@ -125,9 +126,9 @@ fn start_logging(log: &Log) -> anyhow::Result<()> {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // By default, the subscriber reports a failed log write (a full disk, a pipe without a
-        // reader) on stderr. Stderr is that same log, so the report would panic and kill the task
-        // that was logging.
+        // By default, the subscriber reports a failed log write on stderr, for example when the
+        // disk is full or a pipe has no reader. The log itself goes to stderr, so writing the
+        // report would fail too. That failure would panic and kill the task that was logging.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     match log.format {

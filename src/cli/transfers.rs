@@ -118,8 +118,8 @@ impl WaitArgs {
             if is_terminal {
                 drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
             } else if last_state.replace(state) != Some(state) {
-                // Without a terminal, a line is printed only for each 10% of progress or change of
-                // stall state, to keep logs short.
+                // Without a terminal, the output is kept short for logs. A line is printed only
+                // after each 10% of progress, and when the rebalance stalls or resumes.
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
         };

@@ -7,13 +7,14 @@
 //!   default.
 //! - *The host name resolves to a loopback address*, as on Debian (127.0.1.1 in `/etc/hosts`).
 //!   Peers would then look for this node on their own machines, so the node does not start.
-//! - *DNS is unavailable*, because it recovers last after a power failure or depends on this
-//!   cluster. A node that has run before advertises its previous address.
+//! - *DNS is unavailable.* For example, DNS may be the last service to recover after a power
+//!   failure, or may itself depend on this cluster. A node that has run before advertises its
+//!   previous address.
 //! - *No address is configured*, because a container gets a new address at every start. The node
-//!   advertises the source address of its route to its peers, or otherwise the address of its host
-//!   name.
-//! - *A peer is not in DNS yet, or has moved.* This node starts anyway. The peer will connect to
-//!   it, or `discovery.rs` will find the peer.
+//!   advertises the local address from which it reaches its peers. If there is no such address, the
+//!   node advertises the address of its host name.
+//! - *A peer is not in DNS yet, or has moved.* This node starts anyway. Either the peer connects to
+//!   this node later, or `discovery.rs` finds the peer.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 

@@ -4,10 +4,10 @@
 //! and DNS follows a few seconds later, as in Kubernetes.
 //!
 //! # Invariants
-//! 1. A complete cluster causes no lookups. Otherwise each name backs off separately, and one slow
-//!    lookup does not delay another.
-//! 2. Nothing here waits for readiness, so an unready node still finds its peers and is found by
-//!    them.
+//! 1. No DNS lookups are made while all members are up. While members are missing, each name backs
+//!    off separately, and one slow lookup does not delay another.
+//! 2. Discovery does not wait for the node to be ready, so an unready node still finds its peers
+//!    and is found by them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -92,8 +92,9 @@ impl Node {
                         node.membership.gossip().publish(facts::DISK, state.name().to_owned());
                         record_state_change(state);
                     }
-                    // Every node needs this count, because the replicas of an object's metadata
-                    // reclaim its space, and they may not include the full node.
+                    // Every node needs the number of full nodes. An object's space is reclaimed by
+                    // the replicas of its metadata, and the full node may not be one of those
+                    // replicas.
                     let is_full = |peer: &PeerState| {
                         peer.liveness == Liveness::Up
                             && published_disk_state(peer) == DiskState::Full
@@ -112,8 +113,8 @@ impl Node {
         )
     }
 
-    /// Returns the directory that recently rejected a client write, unless space has been freed
-    /// since.
+    /// Returns the directory in which a client write recently failed for lack of space, unless
+    /// space has been freed since.
     fn recently_full(&self, detector: &mut FullDiskDetector) -> Option<PathBuf> {
         let segments = self.blobs.segments();
         let DiskSpace { free, total } = segments.space().ok()?;

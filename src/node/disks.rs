@@ -3,8 +3,9 @@
 //!
 //! In earlier releases, a capacity was only a relative weight, so existing configurations may use
 //! arbitrary numbers. The capacity is therefore enforced only if `node.capacity_is_limit` is set.
-//! `quorate status` warns about a capacity that exceeds the disks only if that key or `node.disks`
-//! is set. Otherwise the mismatch appears only in the log and in `quorate disk list`.
+//! If the capacity exceeds the size of the disks, `quorate status` warns only when
+//! `node.capacity_is_limit` or `node.disks` is set. Otherwise the mismatch appears only in the log
+//! and in `quorate disk list`.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -54,8 +55,8 @@ pub(super) fn normalized_path(directory: &Path) -> String {
     directory.components().collect::<PathBuf>().display().to_string()
 }
 
-/// Returns the configured disk directories. If `node.disks` refers to the data directory by a
-/// different path, that path is used for both.
+/// Returns the configured disk directories. If an entry of `node.disks` is another path to the data
+/// directory, that entry is also used as the path of the data directory.
 pub(super) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
     let canonical = |directory: &Path| std::fs::canonicalize(directory).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| normalized_path(disk)).collect();
@@ -85,8 +86,9 @@ fn set(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
 }
 
 impl Node {
-    /// Returns this node's capacity according to the layout. The layout stores whole GiB, so the
-    /// more precise configured value is used if it rounds up to the same number.
+    /// Returns this node's capacity according to the layout. The layout stores only whole GiB. If
+    /// the configured capacity rounds up to the layout's value, the more precise configured
+    /// capacity is returned.
     pub(super) fn capacity(&self) -> ByteCount {
         let (layout, configured) = (self.membership.holder().current(), self.settings.capacity);
         let member = layout.as_ref().and_then(|it| it.member(self.coordinator.site().node));

@@ -1,9 +1,9 @@
 //! Full-disk detection for disks that have some free space, but too little for the objects that
 //! clients send. This module performs no I/O.
 //!
-//! A rejected upload leaves dead bytes, which compaction frees within seconds. A check of the free
-//! space alone would therefore report a writable disk while every upload fails. Instead, a
-//! rejection marks the node as full until live data has been freed.
+//! A rejected upload leaves unreferenced bytes on the disk, and compaction frees them within
+//! seconds. A check of the free space alone would therefore report a writable disk while every
+//! upload fails. Instead, a rejection marks the node as full until live data has been freed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,7 +48,8 @@ impl FullDiskDetector {
         if let Some(directory) = rejected {
             self.0 = Some(Rejection { directory, at: now, occupied: usage.occupied });
         }
-        // If the disks are mostly empty, the object was too large for them.
+        // Forget the rejection if space was freed or the rejection expired. Also forget it if the
+        // disks are mostly empty, because the object was then simply too large for them.
         self.0.take_if(|rejection| {
             usage.occupied < usage.total / 2
                 || usage.occupied.saturating_add(USAGE_NOISE) < rejection.occupied

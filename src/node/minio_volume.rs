@@ -1,5 +1,5 @@
-//! Detection of MinIO's drives. Quorate cannot read their format, so a node that started on one
-//! would appear empty to its clients and would write its own files among MinIO's buckets.
+//! Detection of MinIO's drives. Quorate cannot read MinIO's format. A node that started on such a
+//! drive would appear empty to its clients, and would write its own files among MinIO's buckets.
 
 use std::path::{Path, PathBuf};
 

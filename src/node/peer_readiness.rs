@@ -2,13 +2,14 @@
 //!
 //! A node cannot distinguish a stale DNS record from a peer that is down, so the rules depend only
 //! on the members that the node sees:
-//! - After startup, the node is unready until it has seen a quorum for every partition, but for at
-//!   most [`STARTUP_MAX`].
+//! - After startup, the node is unready until it has seen a quorum for every partition. This wait
+//!   ends after [`STARTUP_MAX`] at the latest.
 //! - At any time, the node is unready while it can serve nothing: no partition has a quorum, and no
 //!   bucket has a sloppy consistency level.
 //!
-//! The failure of one node never makes a running node unready. Nodes whose peers are all IP
-//! addresses are exempt, because another lookup cannot help them.
+//! The failure of one node never makes a running node unready. These rules do not apply to a node
+//! whose peers are all configured as IP addresses, because another DNS lookup cannot help that
+//! node.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -24,9 +25,8 @@ use crate::types::NodeId;
 use super::config::HostPort;
 use super::start::DEFAULT_REPLICATION_FACTOR;
 
-/// Maximum time after startup for which a node that can serve some partitions stays unready because
-/// other partitions lack a quorum. It is twice the time for which Kubernetes DNS caches a record by
-/// default.
+/// Maximum time after startup for which a node stays unready while only some partitions have a
+/// quorum. The value is twice the time for which Kubernetes DNS caches a record by default.
 const STARTUP_MAX: Duration = Duration::from_secs(60);
 
 /// The part of the cluster that a node sees. The default value describes a node without a layout.

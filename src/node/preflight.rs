@@ -2,8 +2,8 @@
 //! writes anything or contacts a peer.
 //!
 //! At startup, the checks bind the configured ports. A second instance of a running node therefore
-//! fails at once and does not touch the files of the first. `quorate config check` writes nothing
-//! and tolerates ports that are in use, because the node itself may be running.
+//! fails at once and does not touch the files of the first instance. `quorate config check` writes
+//! nothing and tolerates ports that are in use, because the node itself may be running.
 
 use std::io::{Error, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -105,9 +105,9 @@ fn port_faults(config: &Config, mode: PreflightMode) -> Vec<Fault> {
     served.chain(bind_fault("peer.listen", peer, udp(probe_address(peer, mode)), mode)).collect()
 }
 
-/// Returns the address to bind as a test of `address`. A configuration check uses an ephemeral
-/// port, which is enough to show that the IP address is local, unless the configured port is
-/// privileged.
+/// Returns the address to bind in order to test `address`. A configuration check binds an ephemeral
+/// port, which is enough to show that the IP address is local. A privileged port is always tested
+/// as configured.
 fn probe_address(address: SocketAddr, mode: PreflightMode) -> SocketAddr {
     match mode {
         PreflightMode::CheckOnly if address.port() >= FIRST_UNPRIVILEGED_PORT => {

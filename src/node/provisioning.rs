@@ -9,9 +9,9 @@
 //!   be left out. Initialization waits briefly after the last expected node appears, so that an
 //!   extra node is noticed.
 //! - *A cluster already exists.* The node logs this once and waits until an operator adds it.
-//! - *The other nodes are down when a node restarts.* The node needs no peer to confirm the
-//!   credential and buckets that it already stores. `peer_readiness.rs` decides whether the node is
-//!   ready.
+//! - *The other nodes are down when a node restarts.* If the node already stores the credential and
+//!   the buckets, it does not need a peer to confirm them. `peer_readiness.rs` decides whether the
+//!   node is ready.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -105,9 +105,9 @@ impl AdminBackend {
         let _receiver_may_be_gone = ready.send(());
     }
 
-    /// Enables encryption of all new objects. This runs before the root credential is created and
-    /// before the node reports ready, and it retries indefinitely, so that clients never reach a
-    /// node that would store their objects unencrypted.
+    /// Enables encryption of all new objects, and retries indefinitely. This step runs before the
+    /// root credential is created and before the node reports ready. Clients therefore never reach
+    /// a node that would store their objects unencrypted.
     async fn turn_on_encryption(&self) {
         let registry = &self.node.directory;
         let mut attempts = 0_u32;
@@ -273,8 +273,9 @@ impl AdminBackend {
                 tracing::warn!(access_key_id = id, "changed the secret of the root credential");
             }
         }
-        // Only a configured credential replaces earlier ones. A derived credential does not,
-        // because this node may just have been started without the setting.
+        // Only a configured credential deletes earlier root credentials. A credential derived from
+        // the cluster secret does not, because the operator may merely have omitted the setting
+        // when starting this node.
         if root.is_given {
             for former in registry.end_former_roots(id).await? {
                 tracing::warn!(access_key_id = former, "deleted a former root credential");

@@ -20,12 +20,12 @@ use super::{disk_watcher, metrics};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The gossip key whose value is `no` until a majority of the members has confirmed that a
-/// restarted node's data directory is current.
+/// The gossip key that tells peers whether this node can vote. After a restart, the value is `no`
+/// until a majority of the members has confirmed that the node's data directory is current.
 const CONFIRMED: &str = "confirmed";
 
-/// Delay before a missing confirmation is published. Every restart needs a short time for the
-/// confirmation, and requests wait for it.
+/// Delay before the node publishes that its data directory is not confirmed yet. The confirmation
+/// takes a short time after every restart, and requests wait for it.
 const CONFIRMATION_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the operations that node `id` can perform for its partitions, according to gossip.

@@ -1,9 +1,9 @@
 //! Rebuild of a node that lost its data directory, and recovery of its Paxos vote.
 //!
-//! A partition counts toward quorums again once enough of its other replicas have completed an
-//! exchange with this node since the rebuild began, and this node has fetched all object data that
-//! any replica still has. Data that no replica has does not block the partition; `quorate status`
-//! reports it.
+//! A partition counts toward quorums again once two conditions hold. First, enough of its other
+//! replicas have completed an anti-entropy exchange with this node since the rebuild began. Second,
+//! this node has fetched all object data that any replica still has. Data that no replica has does
+//! not block the partition, and `quorate status` reports such data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -35,19 +35,19 @@ const EXCHANGE_CONCURRENCY: usize = 8;
 /// The outcome of an attempt to regain the vote.
 enum VoteRecovery {
     Recovered,
-    /// All members already use a later voter configuration than the one that was created for this
-    /// node.
+    /// All members already use a voter configuration that is newer than the configuration created
+    /// for this node.
     Superseded,
 }
 
-/// Returns how many other replicas must be consulted so that they intersect every majority, and
-/// therefore hold every write that a majority acknowledged.
+/// Returns how many other replicas must be consulted. A set of that size intersects every majority,
+/// and therefore holds every write that a majority acknowledged.
 const fn sources_needed(replicas: usize) -> usize {
     tolerated_failures(replicas) + 1
 }
 
-/// Returns whether `node` has completed exchanges with enough other replicas for every replication
-/// factor at which it is a replica.
+/// Returns whether `node` has completed exchanges with enough other replicas. The check covers
+/// every replication factor at which `node` replicates the partition.
 fn has_enough_sources(
     replicas: &[NodeId],
     node: NodeId,
@@ -67,8 +67,8 @@ fn has_enough_sources(
     })
 }
 
-/// Returns whether the rebuilding `node` is a replica of the partition at replication factor `n`,
-/// and no other node retained the rows with that factor.
+/// Returns whether the partition's rows with replication factor `n` are lost. They are lost if the
+/// rebuilding `node` is one of their replicas and no other node retained them.
 fn has_lost_all_replicas(
     layout: &Layout,
     (partition, n): (Partition, usize),
@@ -110,9 +110,10 @@ impl Node {
         Worker::new("rebuilding", NextStep::now(), Arc::downgrade(self), step)
     }
 
-    /// Returns the worker that regains this node's vote after a rebuild. The worker creates a voter
-    /// configuration that includes this node, merges the state that the other replicas hold from
-    /// that point on, and then enables voting (rule 9 of the strong level).
+    /// Returns the worker that regains this node's Paxos vote after a rebuild. The worker first
+    /// creates a voter configuration that includes this node. It then merges the state of the other
+    /// replicas, read after that configuration was created. Finally, it enables voting (rule 9 of
+    /// the strong level).
     pub(super) fn vote_recovery_worker(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, u32)> = |(node, times_superseded)| {
             async move { node.upgrade()?.vote_recovery_step(times_superseded).await }.boxed()
@@ -145,8 +146,9 @@ impl Node {
     }
 
     async fn try_to_regain_vote(&self) -> Result<VoteRecovery, ReplicationError> {
-        // This node fences its partitions at its current time. If its clock runs ahead, the fences
-        // would reject future writes.
+        // This node fences its partitions at its current time, which makes them reject older
+        // writes. If its clock runs ahead, the fences would also reject writes that have not been
+        // made yet.
         self.coordinator.site().check_clock()?;
         let layout = self.coordinator.layout()?;
         let number = self.coordinator.begin_electorate().await?;
@@ -249,11 +251,12 @@ impl Node {
             .collect()
     }
 
-    /// Fetches the buckets from the source nodes of the rebuild, and returns the sources that need
-    /// no further fetch.
+    /// Fetches the buckets from the nodes that this node is being rebuilt from (the sources).
+    /// Returns the sources that need no further fetch.
     ///
-    /// A quorum read is not enough, because empty nodes can form a majority that knows no bucket,
-    /// and data loss is recorded only for known buckets.
+    /// A quorum read is not enough, because nodes that lost their data can form a majority that
+    /// knows no bucket. Data loss is recorded only for known buckets, so the loss would then go
+    /// unreported.
     async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let rebuild_state = &self.coordinator.replica().standings().rebuilt;
         let mut sources = BTreeSet::new();
@@ -305,8 +308,8 @@ impl Node {
         Ok(self.publish_rebuild_progress(&replicated_partitions).await?)
     }
 
-    /// Publishes the rebuild's progress, and ends the rebuild once every partition that this node
-    /// replicates in the current layout is restored. A gateway replicates no partition, so its
+    /// Publishes the rebuild's progress. Ends the rebuild once this node has restored every
+    /// partition that the current layout assigns to it. A gateway replicates no partition, so its
     /// rebuild ends at once.
     async fn publish_rebuild_progress(
         &self,

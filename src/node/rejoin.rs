@@ -50,7 +50,8 @@ impl FrameMetadata for EmptyFrameMetadata {
     fn incoming(&self, _peer: NodeId, _layout_version: u64, _hybrid_time: u64) {}
 }
 
-/// The interpretation of an empty data directory on a node that the peers know as a member.
+/// The way in which a node treats its empty data directory when the peers know the node as a
+/// member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EmptyDirectory {
     /// The disk is not mounted, so the node must not start.
@@ -66,8 +67,8 @@ pub(super) struct ProcessEnvironment {
     pub(super) tasks: Arc<dyn Tasks>,
 }
 
-/// Returns the member that an empty data directory belonged to, if the node should rejoin as that
-/// member.
+/// Returns the member that previously used the now empty data directory, if the node should rejoin
+/// as that member.
 ///
 /// # Errors
 /// Returns an error if the disk may be unmounted, if the peers report the member as running, or if
@@ -203,14 +204,15 @@ async fn query_until_settled(
     }
 }
 
-/// Returns whether the peers know exactly the identity `own`, and remember no later boot of it.
+/// Returns whether the peers know this node by exactly the identity `own`, and remember no higher
+/// boot count for it.
 fn matches_identity(own: &Identity, responses: &[MemberLookup]) -> bool {
     let mut known = responses.iter().filter_map(|response| response.member.as_ref()).peekable();
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
 }
 
-/// Queries the seeds and the members that they name. Returns the nodes that responded, and their
-/// responses.
+/// Queries the seed peers, and then the members that the seeds report. Returns the nodes that
+/// responded, and their responses.
 async fn query_peers(
     transport: &dyn Transport,
     environment: &ProcessEnvironment,

@@ -1,9 +1,9 @@
 //! Reserved disk space that lets a node start on a full disk.
 //!
-//! Startup writes to the disk twice: it increments the boot count, and RocksDB flushes its
-//! write-ahead log to table files before it deletes the log. The node therefore preallocates a few
-//! reserve files while space is available. If too little space is free at startup, the node deletes
-//! as many of them as it needs, so that it can start and serve its data.
+//! Startup writes to the disk twice. The node increments the boot count, and RocksDB flushes its
+//! write-ahead log to table files before it deletes the log. Both writes would fail on a full disk,
+//! so the node preallocates a few reserve files while space is available. If too little space is
+//! free at startup, the node deletes as many reserve files as it needs to start and serve its data.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -13,7 +13,8 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::types::ByteCount;
 
-/// Number of reserve files. Each allows one start on a full disk if the write-ahead log is short.
+/// Number of reserve files. Each file allows one start on a full disk if the write-ahead log is
+/// short.
 const FILE_COUNT: usize = 4;
 /// Maximum size of one reserve file.
 const FILE_SIZE_MAX: ByteCount = ByteCount::mib(8);

@@ -26,8 +26,8 @@ static HAS_PREVIOUS: LazyLock<IntGauge> = LazyLock::new(|| {
 pub(super) struct Secrets {
     pub(super) current: ClusterSecret,
     pub(super) previous: Option<ClusterSecret>,
-    /// The root credential derived from the previous secret, unless the operator configured it
-    /// explicitly.
+    /// The root credential derived from the previous secret. It is `None` if the operator
+    /// configured that credential explicitly.
     pub(super) previous_root: Option<RootCredential>,
     pub(super) data_dir: PathBuf,
 }
@@ -51,8 +51,8 @@ impl Secrets {
         PeerIdentity::derive_with_previous(&self.current, self.previous.as_ref(), node)
     }
 
-    /// Returns the cluster name for gossip. It is derived from the previous secret during a
-    /// rotation, because nodes of older releases check the name and know only that secret.
+    /// Returns the cluster name for gossip. During a rotation, the name is derived from the
+    /// previous secret, because nodes of older releases check the name and know only that secret.
     pub(super) fn gossip_name(&self) -> String {
         hex::encode(&self.previous.as_ref().unwrap_or(&self.current).derive("gossip")[..8])
     }

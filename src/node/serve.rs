@@ -61,8 +61,8 @@ const ADVERTISED: &[u8] = b"advertised";
 const STORED_SECRETS: &str = "stored secrets";
 /// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
 const CONNECTIONS_MIN: usize = 16;
-/// The connection budget divided by this number is reserved for the admin port, regardless of
-/// client load.
+/// Divisor for the admin port's share of the connection budget. That share is reserved regardless
+/// of client load.
 const ADMIN_CONNECTIONS_DIVISOR: usize = 8;
 
 static STARTED: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -78,7 +78,8 @@ pub struct ServeOptions {
     pub config: Config,
     /// Values that were generated for the configuration and must be saved in the data directory.
     pub drawn: Option<GeneratedSettings>,
-    /// The interpretation of an empty data directory if the peers know this node as a member.
+    /// The way in which this node treats an empty data directory if the peers know the node as a
+    /// member.
     pub empty: EmptyDirectory,
     /// The root credential and the buckets to create once the cluster is serving.
     pub beginning: InitialResources,

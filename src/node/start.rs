@@ -139,8 +139,8 @@ pub struct StoredState {
     pub holder: Arc<LayoutHolder>,
     /// Membership state from earlier runs, such as the address book.
     pub memory: MembershipState,
-    /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster
-    /// secret.
+    /// Key material like [`NodeSettings::secret`], but derived from the previous cluster secret. It
+    /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
 }
 
@@ -161,8 +161,8 @@ impl StoredState {
             .meta
             .get(Family::Local, HYBRID_TIME_KEY)?
             .and_then(|bytes| Some(HybridTime(u64::from_le_bytes(bytes[..].try_into().ok()?))));
-        // An HLC timestamp that was assigned but not stored may be assigned again. The dots of the
-        // two writes still differ.
+        // After a restart, the node may reuse an HLC timestamp that it assigned but did not store.
+        // The two writes still have different dots (unique write identifiers).
         let initial_time = highest.unwrap_or_default();
         let context = NodeContext::new(
             identity.node,
@@ -357,8 +357,8 @@ impl Node {
         self.start_workers();
     }
 
-    /// Enables voting once the peers confirm that the data directory is current, and disables
-    /// voting if the directory turns out to be rolled back.
+    /// Enables voting once the peers confirm that the data directory is current. Disables voting if
+    /// the directory turns out to have been rolled back to an older state.
     async fn follow_directory_confirmation(self: Arc<Self>) {
         let (mut confirmed, mut rollback_reason) =
             (self.membership.confirmed(), self.membership.verdict());
@@ -396,8 +396,8 @@ impl Node {
     }
 }
 
-/// The node's local storage with its guards and write hooks, which is opened before the node knows
-/// any peer.
+/// The node's local storage, including its guards and write hooks. The storage is opened before the
+/// node knows any peer.
 struct LocalStorage {
     replica: Arc<Replica>,
     segments: Disks,

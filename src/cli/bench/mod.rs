@@ -69,8 +69,8 @@ pub(super) struct BenchArgs {
     /// Prefix of the object keys
     #[arg(long, default_value = "bench/")]
     prefix: String,
-    /// Number of distinct keys; put cycles through them, while create and delete stop after the
-    /// last one [default: unlimited for put and create, otherwise 1000]
+    /// Number of distinct keys; the put workload cycles through them, while the create and delete
+    /// workloads stop after the last key [default: unlimited for put and create, otherwise 1000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
     /// Percentage of requests that are reads in the mixed workload
@@ -80,8 +80,8 @@ pub(super) struct BenchArgs {
     /// them in place
     #[arg(long)]
     skip_fill: bool,
-    /// Process ID of a local server whose CPU time and memory to report; several processes are
-    /// summed
+    /// Process ID of a local server; its CPU time and memory are reported, summed over all given
+    /// processes
     #[arg(long = "pid", value_name = "PID", num_args = 1..)]
     pids: Vec<u32>,
     #[command(flatten)]

@@ -67,7 +67,7 @@ impl Finding {
 #[derive(Debug)]
 pub(super) struct CheckFailure(pub(super) Verdict, pub(super) String);
 
-/// Observation of a check that passed, or the reason why the check ended early.
+/// Result of a check: the observed behavior if the check passed, or the reason why it ended early.
 pub(super) type CheckResult = Result<String, CheckFailure>;
 
 /// Converts the result of a check into a finding.

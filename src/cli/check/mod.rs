@@ -1,7 +1,7 @@
 //! The `quorate check` command, which tests the guarantees of any vendor's S3 endpoints.
 //!
 //! # Invariants
-//! 1. A check passes only if the endpoints had a chance to fail it. If a lost response leaves the
+//! 1. A check passes only if it could have exposed a violation. If a lost response leaves the
 //!    result open, the verdict is "unclear", never "holds".
 //! 2. A write is retried only if it certainly had no effect, because a retried conditional write
 //!    can fail against its own first attempt.
@@ -108,8 +108,8 @@ pub(super) async fn run(command: CheckCommand, output: OutputFormat) -> anyhow::
 
 async fn run_checks(client: &CheckClient, args: &CasArgs) -> Vec<Finding> {
     let mut findings = rules::check_all(client).await;
-    // The races send many requests, so they are skipped if the store rejects or ignores the most
-    // basic condition.
+    // The concurrency checks send many requests, so they are skipped if the store rejects or
+    // ignores the most basic condition.
     if findings.first().is_some_and(|first| first.verdict == Verdict::Holds) {
         findings.push(races::check_concurrent_creates(client, args.keys, args.clients).await);
         findings.push(races::check_concurrent_increments(client, args.keys, args.clients).await);

@@ -12,7 +12,8 @@ use super::client::{CheckClient, WriteOutcome};
 use super::finding::{CheckFailure, CheckResult, Finding, Requirement, Verdict, conclude};
 use super::rules::describe_read;
 
-/// Attempts per client for each required increment. All clients but one may lose each attempt.
+/// Maximum number of attempts per client for each required increment. When clients race for an
+/// increment, all but one of them may fail.
 const ATTEMPTS_PER_INCREMENT: u64 = 4;
 /// Maximum number of clients in the counter check. Only one client can win each increment, so more
 /// clients would reveal nothing new.
@@ -92,8 +93,8 @@ async fn verify_race(
     let reads = client.read_everywhere(key).await;
     let reads =
         reads.map_err(|error| CheckFailure(Verdict::Unclear, with_causes(error.as_ref())))?;
-    // A write with an unknown outcome may still take effect, up to the first read that returns a
-    // value.
+    // A write with an unknown outcome may still take effect during these reads. Once a read has
+    // returned a value, however, all later reads must return the same value.
     let mut last_read: Option<(&str, &str)> = None;
     for (via, read) in &reads {
         let found = describe_read(read.as_ref());

@@ -45,7 +45,8 @@ pub(super) struct KvApiError {
     /// Causal context of the key's tombstones, if any.
     #[serde(skip)]
     pub(super) context: Option<String>,
-    /// Note that the request may still take effect. It is empty if the outcome is known.
+    /// Text that warns the user that the request may still take effect. The text is empty if the
+    /// outcome is known.
     #[serde(skip)]
     outcome_note: String,
 }

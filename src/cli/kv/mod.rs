@@ -91,8 +91,8 @@ pub(super) struct ReadArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct WriteArgs {
-    /// Causal context from an earlier read or write; the operation supersedes the values that it
-    /// covers
+    /// Causal context from an earlier read or write; the operation supersedes the values that this
+    /// context covers
     #[arg(long, allow_hyphen_values = true)]
     context: Option<String>,
     /// Consistency level: eventual, quorum, strict, all, or explicit quorums such as r=1,w=2

@@ -3,9 +3,9 @@
 //!
 //! # Failure handling
 //! - *A node sees only itself because a port is blocked.* The advice never suggests the number of
-//!   visible nodes as the cluster size. A node with configured peers rejects a single-node
-//!   initialization, because that cluster would store only one replica until the other nodes are
-//!   added.
+//!   visible nodes as the cluster size. A node with configured peers refuses to initialize a
+//!   single-node cluster, because that cluster would store only one replica until the other nodes
+//!   are added.
 //! - *Initialization was interrupted, or a script repeats it.* The request succeeds if it matches
 //!   the existing layout, or if membership has changed since the first layout. Members that missed
 //!   the layout receive it or fetch it.
@@ -41,7 +41,8 @@ impl AdminBackend {
         let timeout = Duration::from_secs(u64::from(request.wait_seconds));
         let result = membership.init(expected, self.partitions, timeout).await;
         let layout = result.map_err(|error| self.bootstrap_error(error))?;
-        // Other nodes may already have had a layout, which `init` then returns.
+        // If other nodes already had a layout, `init` returned that layout, which may not match
+        // this request.
         self.check_layout_matches(&layout, expected)?;
         Ok(self.init_report(&layout, Vec::new()))
     }

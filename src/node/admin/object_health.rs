@@ -84,8 +84,8 @@ impl AdminBackend {
         Ok(report)
     }
 
-    /// Clears "safe to power off" while data is at risk, because a removed node's disks may hold
-    /// the last replica of that data.
+    /// Clears the "safe to power off" status of removed nodes while data is at risk, because their
+    /// disks may hold the last replica of that data.
     pub(super) async fn withhold_power_off_advice(&self, transfers: &mut Transfers) {
         if !transfers.nodes.iter().any(|node| node.transfer.safe_to_power_off) {
             return;

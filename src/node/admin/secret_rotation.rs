@@ -44,7 +44,8 @@ fn stage_of(nodes: &[NodeSecret], previous_root: Option<&str>) -> RotationStage 
     }
 }
 
-/// Builds the report. `first_step` is prepended to the advice for dropping the previous secret.
+/// Builds the report. If the report advises dropping the previous secret, that advice starts with
+/// `first_step`.
 fn report_of(
     nodes: Vec<NodeSecret>,
     previous_root: Option<String>,

@@ -71,9 +71,9 @@ fn count_zone_spread_partitions(layout: &Layout) -> usize {
         .count()
 }
 
-/// Returns whether the status should list `peer`. A non-member that is down is hidden: it is
-/// usually the former identity of a node that lost its data directory, which gossip retains for 20
-/// minutes.
+/// Returns whether the status should list `peer`. A non-member that is down is hidden, because it
+/// is usually the former identity of a node that lost its data directory. Gossip retains such an
+/// identity for 20 minutes.
 fn should_list(peer: &PeerState, members: &[Member]) -> bool {
     peer.liveness == Liveness::Up || members.iter().any(|member| member.node == peer.node)
 }
@@ -95,8 +95,8 @@ impl Node {
         mark_starting_as_down(self.membership.gossip().peers(), self.coordinator.site().node)
     }
 
-    /// Returns the name of a peer. A starting node has not published its name yet, so the address
-    /// book is the fallback.
+    /// Returns the name of a peer. A starting node has not published its name yet, so its name is
+    /// taken from the stored list of known nodes (the address book).
     fn name_of(&self, peer: &PeerState) -> String {
         let known = || self.membership.memory().book.get(peer.node).map(|known| known.name);
         let published = fact(peer, facts::NAME).map(str::to_owned);

@@ -2,8 +2,8 @@
 //!
 //! Each node publishes the counts of its last sampling interval through gossip, and sums the counts
 //! of all nodes. The intervals of different nodes are not aligned, so the result is suitable for
-//! charts but not for billing. An idle node republishes an unchanged value, which causes no gossip
-//! traffic.
+//! charts but not for billing. The value of an idle node does not change, so publishing it again
+//! causes no gossip traffic.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -112,7 +112,8 @@ impl Config {
     fn check_addresses(&self, faults: &mut Faults) {
         let reachable = match &self.peer.advertise {
             Some(advertised) => !advertised.is_unspecified(),
-            // The node can detect its IP address, but peers cannot know an ephemeral port.
+            // Without `peer.advertise`, the node can detect its own IP address. The port must still
+            // be fixed, because peers cannot know an ephemeral port.
             None => self.peer.listen.port() != 0,
         };
         let reason = "must be the host:port at which other nodes reach this node; it cannot be a wildcard \
@@ -179,7 +180,8 @@ impl Config {
             faults.add("cluster.partitions", reason);
         }
         let (expect, peers) = (self.cluster.expect, &self.cluster.peers);
-        // A single entry is allowed, because it may resolve to this node itself.
+        // With `cluster.expect = 1`, one entry in `cluster.peers` is allowed, because that entry
+        // may resolve to this node itself.
         if expect == 1 && peers.len() > 1 {
             let reason = "is 1, but cluster.peers lists other nodes: set it to the number of initial \
                  nodes, or to 0 if the cluster already exists";

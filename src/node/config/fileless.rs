@@ -1,7 +1,7 @@
 //! Defaults for a node that starts without a configuration file.
 //!
-//! The defaults are applied as if they were environment variables, so real variables override them
-//! just as they override a file.
+//! The defaults are applied as if they were environment variables. Real environment variables
+//! override these defaults, just as they override a configuration file.
 
 use std::path::Path;
 
@@ -52,7 +52,7 @@ impl Config {
 }
 
 impl FilelessMode {
-    /// Returns the defaults that differ from the defaults used with a configuration file.
+    /// Returns the defaults that are specific to running without a configuration file.
     fn defaults(self, user_info: StartingUser<'_>) -> Vec<(&'static str, String)> {
         let mut defaults: Vec<(&'static str, String)> = Vec::new();
         let mut set = |variable, value: &str| defaults.push((variable, value.to_owned()));

@@ -3,8 +3,8 @@
 //!
 //! # Failure handling
 //! - *A data directory is opened with a different secret.* The stored credentials would be
-//!   unreadable. A node with a generated secret therefore rejects any other secret, and no secret
-//!   is generated for a directory that already belongs to a node.
+//!   unreadable. A node with a generated secret therefore rejects any other secret. For the same
+//!   reason, no secret is generated for a directory that already belongs to a node.
 //! - *The host name changes*, as it does whenever a container is recreated. The node keeps its
 //!   first name.
 //! - *A disk is not mounted.* Completing a configuration writes nothing. The caller invokes
@@ -53,8 +53,7 @@ pub enum GeneratedSettingsError {
         /// The parser's error message.
         reason: String,
     },
-    /// The data directory belongs to a node whose secret was configured, but no secret is
-    /// configured now.
+    /// The data directory was used with a configured secret, but no secret is configured now.
     #[error(
         "the data directory '{}' belongs to a node with a configured secret: set cluster.secret \
          to the same value as before, pass --config FILE, or choose a different directory with \
@@ -90,7 +89,8 @@ pub struct GeneratedSettings {
     name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret: Option<String>,
-    /// Set between `quorate secret generate` and `quorate secret drop`.
+    /// The previous secret, which is stored from `quorate secret generate` until
+    /// `quorate secret drop`.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous_cluster_secret: Option<String>,
     // Earlier releases generated these values. They are now derived from the cluster secret.

@@ -3,7 +3,8 @@
 //!
 //! # Invariants
 //! 1. A variable that determines where or how data is stored is either applied or rejected. A
-//!    warning is not enough, because the node would store data in the wrong place or unencrypted.
+//!    warning is not enough, because the node would store data without encryption or in the wrong
+//!    place.
 //! 2. Values are interpreted as MinIO interprets them: surrounding white space is removed, an empty
 //!    value counts as unset, and the file in `MINIO_CONFIG_ENV_FILE` overrides the environment.
 //!
@@ -115,8 +116,8 @@ impl MinioVariables {
         })
     }
 
-    /// Returns the Quorate variables that are equivalent to MinIO's variables. Variables that are
-    /// set explicitly take precedence over them.
+    /// Translates MinIO's variables into the equivalent Quorate variables. A Quorate variable that
+    /// the user set explicitly takes precedence over a translated variable.
     #[must_use]
     pub fn defaults(&self) -> Vec<(String, String)> {
         let domains = self.0.get(DOMAIN).cloned();
@@ -179,8 +180,8 @@ fn parse_switch(value: &str) -> Option<bool> {
     }
 }
 
-/// Adds the `MINIO_*` variables from the file that `MINIO_CONFIG_ENV_FILE` names, if that file
-/// exists.
+/// Adds the `MINIO_*` variables from MinIO's environment file, if that file exists.
+/// `MINIO_CONFIG_ENV_FILE` holds the path of the file.
 ///
 /// # Errors
 /// Returns a [`MinioError`] if the file cannot be read or has a line that is not an assignment.
@@ -206,7 +207,7 @@ pub fn with_minio_env_file(
             .ok_or_else(|| unusable(format!("line {number} does not have the form NAME=value")))?;
         let name = name.trim();
         if name.starts_with("MINIO_") {
-            // The line also overrides a secret file that the environment names.
+            // A line that sets `NAME` also overrides `NAME_FILE` in the environment.
             environment.retain(|(it, _)| it != name && it.strip_suffix("_FILE") != Some(name));
             environment.push((name.to_owned(), trim_value(value).to_owned()));
         }

@@ -22,11 +22,12 @@ const SECRET: VariableNames = VariableNames {
 };
 const BUCKETS: VariableNames =
     VariableNames { quorate: "QUORATE_BUCKETS", minio: "MINIO_DEFAULT_BUCKETS", deprecated: None };
-/// MinIO's variables that this module reads, each also with the suffix `_FILE`.
+/// The MinIO variables that this module reads. Each variable also has a variant with the suffix
+/// `_FILE`.
 pub(super) const CREDENTIAL_VARIABLES: [&str; 5] =
     [ID.minio, SECRET.minio, BUCKETS.minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
-/// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files
-/// exist.
+/// The default values of the `_FILE` variables in MinIO's image. The image sets these file names
+/// even if the files do not exist.
 const IMAGE_DEFAULT_FILES: [&str; 2] = ["access_key", "secret_key"];
 /// The directory for container secrets, in which MinIO looks up relative file names.
 const CONTAINER_SECRETS: &str = "/run/secrets";
@@ -38,8 +39,8 @@ pub struct RootCredential {
     pub access_key_id: String,
     /// The secret access key.
     pub secret_access_key: Secret,
-    /// Whether the operator configured the credential, in which case it does not need to be
-    /// displayed.
+    /// Whether the operator configured the credential. The node does not need to display a
+    /// configured credential.
     pub is_given: bool,
 }
 
@@ -113,8 +114,8 @@ impl RootCredential {
         Self { access_key_id, secret_access_key: secret, is_given: false }
     }
 
-    /// Derives the credential from the cluster secret. The id has 20 characters and the secret has
-    /// 40, as S3 clients expect.
+    /// Derives the credential from the cluster secret. The access key ID has 20 characters and the
+    /// secret access key has 40, as S3 clients expect.
     pub(in crate::node) fn derive(keys: &ClusterSecret) -> Self {
         let id = hex::encode_upper(&keys.derive("root access key id")[..9]);
         let secret = hex::encode(&keys.derive("root secret access key")[..20]);
@@ -156,7 +157,8 @@ impl InitialResources {
 }
 
 impl VariableNames {
-    /// Returns this setting's variable name in the same naming scheme as `given`.
+    /// Returns this setting's variable name in the naming scheme that `given` uses: Quorate's,
+    /// MinIO's current one, or MinIO's deprecated one.
     fn matching_name(&self, given: &VariableValue) -> &'static str {
         match (given.variable.as_str(), self.deprecated) {
             ("MINIO_ACCESS_KEY" | "MINIO_SECRET_KEY", Some(deprecated)) => deprecated,
@@ -184,8 +186,8 @@ impl VariableNames {
     }
 
     /// Reads MinIO's variables with MinIO's precedence: a file overrides the plain variable, and a
-    /// missing or empty file is skipped. Unlike MinIO, this method reports a missing file that the
-    /// user specified if no other source has a value.
+    /// missing or empty file is skipped. There is one difference from MinIO: if the user specified
+    /// a file that is missing and no other source has a value, this method returns an error.
     fn read_minio(
         &self,
         environment: &BTreeMap<String, String>,
@@ -221,8 +223,8 @@ impl VariableNames {
 /// Returns the value of `variable`, or `None` if it is unset or blank.
 ///
 /// MinIO's variables are trimmed of all surrounding white space, as MinIO does. Quorate's variables
-/// lose only a trailing line ending, which `echo` and editors add to Kubernetes secrets. An
-/// existing secret that ends with a space therefore stays valid.
+/// lose only a trailing line ending, which `echo` and editors add to Kubernetes secrets. Spaces are
+/// kept, so an existing secret that ends with a space stays valid.
 fn variable_value(environment: &BTreeMap<String, String>, variable: &str) -> Option<VariableValue> {
     let value = environment.get(variable).filter(|value| !value.trim().is_empty())?;
     let value = match variable.starts_with("MINIO_") {

@@ -87,13 +87,13 @@ impl Default for Node {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
-    /// The shared secret that authenticates peers. After loading, it also holds the contents of
-    /// `secret_file`.
+    /// The shared secret that authenticates peers. If `secret_file` is set, loading fills this
+    /// field from that file.
     pub secret: Option<Secret>,
     /// A file that holds the secret.
     pub secret_file: Option<PathBuf>,
-    /// The old secret, which is still accepted during a rotation. After loading, it also holds the
-    /// contents of `previous_secret_file`.
+    /// The old secret, which is still accepted during a rotation. If `previous_secret_file` is set,
+    /// loading fills this field from that file.
     pub previous_secret: Option<Secret>,
     /// A file that holds the previous secret.
     pub previous_secret_file: Option<PathBuf>,
@@ -223,7 +223,7 @@ pub struct Admin {
     /// The HTTP listen address.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
-    /// The bearer token. After loading, it also holds the contents of `token_file`.
+    /// The bearer token. If `token_file` is set, loading fills this field from that file.
     pub token: Option<Secret>,
     /// A file that holds the token.
     pub token_file: Option<PathBuf>,
@@ -252,7 +252,7 @@ pub struct Console {
 pub struct Vault {
     /// The server's URL. Vault is not used if it is not set.
     pub url: Option<String>,
-    /// The Vault token. After loading, it also holds the contents of `token_file`.
+    /// The Vault token. If `token_file` is set, loading fills this field from that file.
     pub token: Option<Secret>,
     /// A file that holds the token.
     pub token_file: Option<PathBuf>,
@@ -281,8 +281,8 @@ pub struct Store {
     pub segment_size: ByteCount,
     /// Maximum size of an object that is stored inline with its object record.
     pub inline_max: ByteCount,
-    /// Maximum size of an object that is sent to each replica in one message, and is never
-    /// erasure-coded.
+    /// Maximum size of an object that is sent to each replica in one message. Such objects are
+    /// never erasure-coded.
     pub attached_max: ByteCount,
     /// Time for which unreferenced object data is retained for reads in progress.
     #[serde(deserialize_with = "duration::deserialize")]

@@ -185,8 +185,8 @@ pub(super) mod listener {
 
     use super::{Deserialize, Deserializer, IpAddr, Ipv4Addr, SocketAddr, StringOrNumber, de};
 
-    /// Returns the wildcard address for both IP versions. This is `::`, which the listeners also
-    /// open for IPv4, or `0.0.0.0` on a kernel without IPv6.
+    /// Returns the wildcard address for both IP versions. This address is `::`, on which the
+    /// listeners also accept IPv4 connections. On a kernel without IPv6, it is `0.0.0.0`.
     pub(in crate::node::config) fn all_addresses() -> IpAddr {
         static HAS_IPV6: LazyLock<bool> =
             LazyLock::new(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok());

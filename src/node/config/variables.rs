@@ -18,7 +18,8 @@ use super::sections::Config;
 
 const PREFIX: &str = "QUORATE_";
 
-/// Quorate's variables that do not correspond to a configuration key, without the prefix.
+/// The names of Quorate's variables that do not correspond to a configuration key. The names omit
+/// the `QUORATE_` prefix.
 const NON_CONFIG_VARIABLES: [&str; 12] = [
     "ADMIN_TOKEN",
     "ADMIN_URL",
@@ -81,8 +82,8 @@ pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(),
     }
 }
 
-/// Returns the variables that the unknown `name` was probably intended to be. The recognized
-/// mistakes are a single underscore, a missing section and a typo.
+/// Returns the known variables that the user may have meant by the unknown `name`. The recognized
+/// mistakes are a single underscore instead of two, a missing section and a typo.
 fn suggest_variable(name: &str) -> Option<String> {
     if NON_CONFIG_VARIABLES.contains(&name) {
         return None;

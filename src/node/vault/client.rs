@@ -179,8 +179,8 @@ impl VaultClient {
     }
 
     async fn try_encrypt(&self, name: &KeyName, plaintext: &[u8]) -> Result<String, KmsError> {
-        // Check that the key exists first. If the token has the `create` capability, an encrypt
-        // call would create a key with any name that a client sends.
+        // Check first that the key exists. If the token has the `create` capability, an encrypt
+        // call creates a missing key, so a client could otherwise create keys with arbitrary names.
         self.request(&self.transit_path("keys", name), None).await?;
         let body = json!({ "plaintext": STANDARD.encode(plaintext) });
         let response = self.request(&self.transit_path("encrypt", name), Some(&body)).await?;

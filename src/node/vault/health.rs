@@ -1,9 +1,9 @@
 //! Health tracking for this node's connection to Vault. Faults are logged, exported as a metric,
-//! and published through gossip, from which every node derives the findings.
+//! and published through gossip. Every node derives its health findings from the published faults.
 //!
 //! An outage or a rejected token affects every operation, and ends with the next response that does
 //! not show the fault. Any other fault belongs to one operation on one key. Such a fault ends when
-//! that operation succeeds, or expires when clients stop attempting it.
+//! that operation succeeds, or expires when clients stop attempting the operation.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

@@ -18,8 +18,8 @@ struct State {
     token: Secret,
     /// Whether a self-lookup with this token has ever succeeded.
     was_looked_up: bool,
-    /// Whether the last read of the file failed. This ensures that a persistent failure is logged
-    /// only once.
+    /// Whether the last read of the file failed. The flag ensures that a persistent failure is
+    /// logged only once.
     is_file_unusable: bool,
 }
 

@@ -1,12 +1,12 @@
 //! Operator advice that depends on the state of the cluster. This module performs no I/O.
 //!
 //! # Invariants
-//! 1. Advice suggests a membership change only if a majority of the metadata voters is available to
-//!    decide it.
+//! 1. Advice suggests a membership change only if a majority of the metadata voters (the members
+//!    that decide such changes with Paxos) is available.
 //! 2. Advice suggests `node replace` or `node remove` only if that plan can finish, and states
 //!    whether it needs `--force`.
-//! 3. Advice never suggests starting a node that the running plan has declared lost, unless the
-//!    plan cannot proceed without that node.
+//! 3. Advice never suggests starting a node that the current membership change has declared lost,
+//!    unless the change cannot proceed without that node.
 
 use std::collections::BTreeSet;
 
@@ -36,9 +36,9 @@ pub(in crate::node) struct FailureState<'a> {
     down: Vec<&'a NodeStatus>,
     /// Members that are being rebuilt.
     rebuilding: Vec<&'a NodeStatus>,
-    /// Members that are down and that the running plan has declared lost.
+    /// Members that are down and that the current membership change has declared lost.
     declared_lost: Vec<&'a NodeStatus>,
-    /// Metadata voters that cannot vote. Empty if the remaining voters form a majority.
+    /// Metadata voters that cannot vote. The list is empty if the remaining voters form a majority.
     missing_voters: Vec<&'a NodeStatus>,
 }
 

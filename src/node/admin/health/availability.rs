@@ -5,8 +5,8 @@
 //! - *A bucket has a replication factor of 2.* One replica failure then breaks the quorum, whereas
 //!   a factor of 3 tolerates it. Each replication factor that needs a majority is therefore
 //!   evaluated separately.
-//! - *A sloppy bucket has a non-default replication factor.* Fallback nodes count toward its
-//!   quorums, but a read needs at least one replica.
+//! - *A bucket with a sloppy consistency level has a non-default replication factor.* Fallback
+//!   nodes count toward its quorums, but a read needs at least one replica.
 //! - *A bucket's consistency level needs more than a majority.* Each level in use is evaluated
 //!   against its own read and write quorums.
 //! - *A replica is up, but is joining or being rebuilt.* It does not count toward any quorum of

@@ -27,9 +27,9 @@ impl Node {
         status
     }
 
-    /// Gathers the object counts, and marks the partitions of `inventory` that contain objects with
-    /// missing data. Anti-entropy alone cannot detect a fragment that has no assigned replica, or
-    /// an extent whose rows were all lost.
+    /// Gathers the object counts. Also marks each partition of `inventory` that contains objects
+    /// with missing data, because anti-entropy misses two cases: a fragment without an assigned
+    /// replica, and an extent whose rows were all lost.
     pub(in crate::node) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
         let is_missing = inventory.partitions.iter().any(|partition| partition.rows_missing > 0);
         let evidence = if is_missing { Evidence::BytesMissing } else { Evidence::None };

@@ -1,7 +1,7 @@
 //! Health findings and admin errors for a wrong `cluster.secret`.
 //!
-//! There are two kinds of evidence: stored credentials that this node cannot decrypt, and peers
-//! whose TLS handshake fails because they share no secret with this node.
+//! A wrong secret shows in two ways. Either this node cannot decrypt stored credentials, or the TLS
+//! handshake with a peer fails because the two nodes share no secret.
 
 use std::net::SocketAddr;
 
@@ -29,8 +29,8 @@ impl Node {
         })
     }
 
-    /// Returns whether this node cannot decrypt any of its credentials, or has no credentials and
-    /// is rejected by every peer that it reaches.
+    /// Returns `true` in two cases: this node has credentials and can decrypt none of them, or it
+    /// has no credentials and every peer that it reaches rejects it.
     fn has_wrong_secret(&self) -> bool {
         let is_alone =
             || self.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() <= 1;
