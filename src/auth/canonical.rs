@@ -14,9 +14,10 @@ use super::request_parts::RequestParts;
 pub(crate) const EMPTY_SHA256: &str =
     "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Headers that clients sign but that proxies may remove or rewrite, each with the only value that
-/// clients send. These headers do not affect the meaning of a request: two apply to a single
-/// connection (RFC 9110 §7.6.1 and §10.1.1), and responses are never compressed.
+/// Signed headers that proxies may remove or rewrite. Each entry includes the only value that
+/// clients send for that header. These headers do not affect the meaning of a request: `expect` and
+/// `transfer-encoding` apply to a single connection (RFC 9110 §7.6.1 and §10.1.1), and
+/// `accept-encoding` has no effect because responses are never compressed.
 const PROXY_ALTERED_HEADERS: [(&str, &str); 3] =
     [("accept-encoding", "identity"), ("expect", "100-continue"), ("transfer-encoding", "chunked")];
 

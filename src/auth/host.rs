@@ -7,7 +7,8 @@ const LOCALHOST: &str = "localhost";
 /// Returns the bucket name that precedes one of `root_domains` in `host`.
 ///
 /// Subdomains of `localhost` work without configuration, but only for names that `is_bucket`
-/// accepts, because a proxy may serve path-style requests under its own `localhost` subdomain.
+/// accepts. This restriction exists because a proxy may serve path-style requests under its own
+/// `localhost` subdomain.
 pub(crate) fn bucket_of_host(
     host: &str,
     root_domains: &[String],

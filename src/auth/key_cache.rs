@@ -46,7 +46,8 @@ impl KeyCache {
         cached.unwrap_or_else(|| SigningKey::derive(secret, day, region))
     }
 
-    /// Caches a key. Servers call this only after the key has verified a request.
+    /// Caches a key. Servers call this only after a request's signature has been verified with the
+    /// key.
     pub(super) fn insert(
         &self,
         credential: &impl SigningCredential,

@@ -23,8 +23,8 @@ use super::request_parts::RequestParts;
 use super::verify::{Authenticated, Payload, SigningCredential, expired};
 
 /// The query parameters that Version 2 signs, in sorted order. The list has every parameter that
-/// selects an operation or its target. Some clients sign fewer parameters, and their URLs for those
-/// operations are rejected.
+/// selects an operation or its target. Some clients sign fewer parameters. A URL from such a client
+/// is rejected if it leaves a listed parameter unsigned.
 pub(crate) const SIGNED_PARAMETERS: [&str; 54] = [
     "abac",
     "accelerate",

@@ -1,5 +1,5 @@
 //! Bucket endpoints of the console. They determine which buckets a session sees and which
-//! credential accesses each one.
+//! credential the session uses for each bucket.
 //!
 //! The console has its own listing because S3's ListBuckets returns only the buckets that a
 //! credential owns, and omits the consistency level and quota.
@@ -50,9 +50,9 @@ fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
     all_rights.filter(|right| bucket.lets(&credential.owner, *right)).collect()
 }
 
-/// Returns the credential that an operator's requests use for `bucket`: the bucket owner's, or
-/// otherwise the one with the most permissions. This does not escalate privileges, because an
-/// operator can create a credential with full access.
+/// Returns the credential that an operator's requests use for `bucket`: the bucket owner's
+/// credential, or otherwise the credential with the most permissions. This does not escalate
+/// privileges, because an operator can create a credential with full access.
 fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc<Credential>> {
     registry.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();

@@ -110,8 +110,8 @@ impl Console {
     }
 }
 
-/// Adds headers that prevent execution, caching and framing, unless the response already sets them,
-/// as console assets do.
+/// Adds headers that prevent execution, caching and framing. Headers that the response already has
+/// are kept, because console assets set their own values.
 async fn add_security_headers(mut response: Response) -> Response {
     for (name, value) in [
         ("content-security-policy", DEFAULT_CSP),

@@ -2,13 +2,13 @@
 //!
 //! The application is a client of the admin API and the S3 API. It stores only a session token,
 //! never the admin token or a secret key. This module adds the admin token or an S3 signature to
-//! each session request and forwards it to the API handler that `node/` provides. Console requests
-//! therefore pass the same authorization checks as those of any other client.
+//! each session request and forwards the request to the API handler that `node/` provides. Console
+//! requests therefore pass the same authorization checks as those of any other client.
 //!
 //! # Invariants
 //! 1. Without a session, only static assets, sign-in and presigned downloads are served.
 //! 2. A credential's session never reaches the admin API, and accesses S3 only as that credential.
-//!    It ends when the credential is deleted or its secret changes.
+//!    The session ends when the credential is deleted or its secret changes.
 //! 3. The session token is sent in a header, never in a cookie, because browsers send cookies to
 //!    all ports of a host and attach them to cross-site requests.
 //! 4. An object is never rendered as a document in the console's origin.

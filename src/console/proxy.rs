@@ -17,8 +17,8 @@ use super::error::ConsoleError;
 use super::frontend::ConsoleState;
 use super::sessions::Principal;
 
-/// Host header of proxied requests. Unlike the browser's host, it can never be configured as a
-/// virtual-hosted bucket name.
+/// Host header of proxied requests. The S3 API could read the browser's host as a virtual-hosted
+/// bucket name, but it never reads this host that way.
 pub(super) const HOST: &str = "localhost";
 /// Path prefix under which presigned S3 requests are served as file downloads.
 pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
@@ -37,8 +37,8 @@ const FORWARDED_HEADERS: [&str; 9] = [
     "x-forwarded-proto",
 ];
 
-/// Object headers that browsers and proxies would act on, and the names that they are renamed to in
-/// responses.
+/// Object headers that browsers and proxies would act on. Responses carry each header under the
+/// replacement name that is listed with it.
 const RENAMED_HEADERS: [(&str, &str); 3] = [
     ("cache-control", "x-stored-cache-control"),
     ("content-encoding", "x-stored-content-encoding"),

@@ -14,10 +14,10 @@ use crate::registry::Credential;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Maximum lifetime of a session, regardless of activity.
 const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
-/// Maximum number of sessions per credential, and for all operators together. A further sign-in
-/// evicts the least recently used session.
+/// Maximum number of sessions per credential. All operators together count as one credential. A
+/// further sign-in evicts the least recently used session.
 const SESSIONS_PER_PRINCIPAL_MAX: usize = 32;
-/// Maximum total number of sessions. Operators can still sign in when it is reached.
+/// Maximum total number of sessions. Operators can still sign in when this limit is reached.
 const SESSIONS_MAX: usize = 4_096;
 
 /// The authenticated identity of a session.

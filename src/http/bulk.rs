@@ -1,5 +1,6 @@
 //! Migration of connections between runtimes. A connection runs on the bulk runtime while it
-//! transfers a large body, and on the main runtime at all other times.
+//! transfers a large body, and on the main runtime at all other times. The bulk runtime is a
+//! separate thread pool, which keeps large transfers from delaying small requests.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -48,8 +49,8 @@ impl BulkState {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    /// Runs a task of the connection to completion. Each time the task yields, it moves to the
-    /// other runtime if the connection's state requires that.
+    /// Runs a task of the connection to completion. Each time the task yields, it moves to the bulk
+    /// runtime if a large body is in flight, and to the main runtime otherwise.
     pub(super) fn run(
         self,
         tasks: &Arc<dyn Tasks>,
@@ -97,8 +98,9 @@ mod tests {
     const IMMEDIATE: usize = LARGE + 1;
 
     /// Returns the runtime on which this task settles while a body of `length` bytes is in flight:
-    /// "B" for bulk and "s" for the main runtime. The function retries, because a task can only
-    /// move while it is pending, and on a busy machine a sleep may end before that.
+    /// "B" for bulk and "s" for the main runtime. The function retries, because a task can move
+    /// only while it is pending. On a busy machine, a sleep may end before the task becomes
+    /// pending.
     async fn settled_runtime(length: usize) -> &'static str {
         let is_on_bulk_runtime = || std::thread::current().name() == Some("bulk");
         for _ in 0..if length == IMMEDIATE { 0 } else { 250 } {

@@ -149,8 +149,8 @@ impl Connection {
             let clock = Arc::clone(&clock);
             async move {
                 if upload.is_some() {
-                    // Yield so that the connection moves to the bulk runtime before it reads the
-                    // body.
+                    // Yield so that the connection moves to the runtime for large transfers (see
+                    // `bulk`) before it reads the body.
                     tokio::task::yield_now().await;
                 }
                 let (mut response, slot) = match rejection {
@@ -237,8 +237,8 @@ fn validate_headers(
         let reason = "the request headers are too large\n";
         return Some((StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, reason));
     }
-    // RFC 9112 §3.2 requires exactly one Host header. With several, a proxy and the signature check
-    // could use different values.
+    // RFC 9112 §3.2 requires exactly one Host header. With several Host headers, a proxy and the
+    // signature check could use different values.
     let hosts = request.headers().get_all(header::HOST).iter().count();
     if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
         return Some((StatusCode::BAD_REQUEST, "the request must have exactly one Host header\n"));

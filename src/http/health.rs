@@ -1,6 +1,6 @@
 //! Recognition of health check requests. The listener serves them even when it has reached its
-//! request limit, because a busy node would otherwise appear to be down. They are the only requests
-//! that this module interprets.
+//! request limit, because a busy node would otherwise appear to be down. Health checks are the only
+//! requests that this module interprets.
 
 use http::{Method, header};
 

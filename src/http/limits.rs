@@ -10,8 +10,8 @@ pub struct Limits {
     /// connections receive a 503 response and are closed.
     pub connections_max: usize,
     /// Maximum number of in-flight requests. Further requests receive a 503 response. A request
-    /// counts until the last byte of its response has been written, but a small response moves to a
-    /// separate pool as soon as it is ready.
+    /// counts until the last byte of its response has been written, unless the response is small. A
+    /// small response counts against a separate limit as soon as it is ready.
     pub requests_max: usize,
     /// Maximum number of header fields in a request. Exceeding it results in a 431 response.
     pub header_count_max: usize,
@@ -20,10 +20,11 @@ pub struct Limits {
     pub header_bytes_max: usize,
     /// Timeout for the TLS handshake and for the headers of the first request.
     pub header_timeout: Duration,
-    /// Maximum time that a connection may be idle between requests. It is long because clients and
-    /// load balancers keep connections open for a minute or more, and report an error if a
-    /// connection closes as they send a request. It also applies to the headers of later requests,
-    /// since sending them slowly costs the server no more than idling.
+    /// Maximum time that a connection may be idle between requests. The timeout is long because
+    /// clients and load balancers keep connections open for a minute or more. They report an error
+    /// if a connection closes while they send a request. The timeout also covers the headers of
+    /// every request after the first, because slow headers cost the server no more than an idle
+    /// connection.
     pub idle_timeout: Duration,
     /// Maximum time that a client may leave a response unread before it is disconnected.
     pub write_stall_max: Duration,

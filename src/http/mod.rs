@@ -17,8 +17,9 @@
 //! - *A client stops reading.* Writes block, and `stall` closes the connection.
 //! - *An HTTP/2 client acknowledges pings but reads no response data.* No write blocks in this
 //!   case. `responses` tracks the unsent data and resets the stream.
-//! - *Such a client reconnects repeatedly.* Any client can obtain a small response, so small
-//!   responses do not occupy request slots (`request_limiter`).
+//! - *Such a client reconnects repeatedly.* Any client can obtain a small response and leave it
+//!   unread. Small responses therefore have their own slots, so that they cannot block other
+//!   requests (`request_limiter`).
 //! - *A response is ready before the request body has arrived.* The server either drains the body
 //!   first or sends `Connection: close` (`drain`).
 

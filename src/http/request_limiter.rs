@@ -39,9 +39,9 @@ pub(super) enum SlotClass {
 pub(super) struct RequestLimiter {
     listener: &'static str,
     slots: Arc<Semaphore>,
-    /// Slots for small responses. Any client can obtain a small response, so leaving one unread
-    /// must not block other clients. Health checks start in this pool, because their responses are
-    /// small.
+    /// Slots for small responses. Any client can obtain a small response and leave it unread. A
+    /// separate pool keeps such responses from blocking other clients. Health checks start in this
+    /// pool, because their responses are small.
     small: Arc<Semaphore>,
 }
 

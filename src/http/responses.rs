@@ -1,18 +1,18 @@
 //! Tracking of in-flight responses, which detects clients that stop reading.
 //!
-//! An HTTP/2 client controls how much of each response it receives through flow control. If it
-//! grants no window, no socket write blocks, so `stall` detects nothing, and the client keeps the
-//! connection alive by acknowledging pings. Each response therefore records whether it is waiting
-//! for the client or for the server. If a response waits too long for the client, only its stream
-//! is reset. The other streams continue, because a paused media player must not abort an upload on
-//! the same connection.
+//! An HTTP/2 client controls how much of each response it receives through flow control. If the
+//! client grants no flow-control window, no socket write blocks, so the write timeout in `stall`
+//! never fires. The client can also keep the connection alive by acknowledging pings. Each response
+//! therefore records whether it is waiting for the client or for the server. If a response waits
+//! too long for the client, only its stream is reset. The other streams continue, because a paused
+//! media player must not abort an upload on the same connection.
 //!
 //! A stream can be reset only until it has ended. The body therefore reports its end to HTTP/2 only
 //! after all of its data has been written.
 //!
-//! A client that reads an occasional byte never triggers the stall timeout. When request slots are
-//! scarce, the client must also sustain a minimum rate, as uploads must. At other times a slow
-//! reader is harmless.
+//! A client that reads an occasional byte never triggers the stall timeout. When the listener is
+//! close to its limit on in-flight requests, the client must therefore also read at a minimum rate,
+//! like the rate required of uploads. At other times a slow reader is harmless.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -32,8 +32,8 @@ use super::bulk::{BulkGuard, BulkState};
 use super::request_limiter::response_length;
 use crate::env::{Clock, Monotonic};
 
-/// Minimum read rate in bytes per second when request slots are scarce. The client gains one second
-/// of waiting time for each such amount that it reads.
+/// Minimum read rate in bytes per second when request slots are scarce. Each time the client reads
+/// this many bytes, the server is willing to wait one second longer.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 /// Request slots count as scarce when fewer than this many are free.
 const FREE_SLOTS_MIN: usize = 64;
@@ -100,7 +100,7 @@ impl ResponseTracker {
     pub(super) async fn stalled(&self, stall_max: Duration) {
         loop {
             let now = self.clock.monotonic();
-            // A response that starts waiting after this point cannot time out earlier than this.
+            // A response that starts waiting after `now` cannot time out before `now + stall_max`.
             let mut next = now + stall_max;
             for (until, reset) in self.waiting(stall_max) {
                 match reset {
@@ -274,8 +274,8 @@ impl Drop for TrackedBody {
     }
 }
 
-/// A buffer of response data. It keeps the response in flight until it has been written, even after
-/// the body has ended, because HTTP/2 queues data that the client has not accepted.
+/// A buffer of response data. The response counts as in flight until this buffer has been written.
+/// The buffer can outlive the body, because HTTP/2 queues data that the client has not accepted.
 pub(super) struct TrackedBuffer {
     bytes: Bytes,
     progress: Arc<ResponseProgress>,

@@ -98,7 +98,7 @@ impl Tls {
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&current) as Arc<dyn ResolvesServerCert>);
         // Prefer HTTP/1.1. Hyper does not send `100 Continue` over HTTP/2, and Go clients wait one
-        // second for it before each large upload.
+        // second for that response before each large upload.
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
         Ok(Self { acceptor: TlsAcceptor::from(Arc::new(config)), current })
     }

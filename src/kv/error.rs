@@ -77,7 +77,8 @@ pub(crate) struct KvError {
     /// Whether the failed operation may have taken effect (I9). It is `None` for errors where this
     /// does not matter.
     pub(crate) outcome: Option<Outcome>,
-    /// The causal context of a deleted key's tombstones, or of a key that has undecryptable values.
+    /// The causal context of the key. It is set if the key has only tombstones or has undecryptable
+    /// values.
     pub(crate) context: Option<String>,
     /// The readable values of a key that also has undecryptable ones.
     pub(crate) readable: Vec<KvValueRead>,

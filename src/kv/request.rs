@@ -27,8 +27,9 @@ const UNSUPPORTED_HEADERS: [&str; 7] = [
     "content-md5",
 ];
 
-/// Rejects a host that names a virtual-hosted S3 bucket. Otherwise, a URL that was signed for an
-/// object in that bucket would give access to a key in another bucket through this API.
+/// Rejects a host that names a virtual-hosted S3 bucket. Without this check, a client could send a
+/// presigned URL for an object in that bucket to this API. The API would read the object's path as
+/// a different bucket and key, and grant access to that key.
 ///
 /// # Errors
 /// Returns an access error that names the bucket.
@@ -63,9 +64,9 @@ pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), Kv
             return Err(KvError::new(Kind::InvalidRequest, message));
         }
     }
-    // A request for an empty key has the path `BUCKET/`, and so does a request for the key `.`,
-    // because many HTTP libraries normalize paths. Reject such a request, so that the client does
-    // not mistake a listing for the value of that key.
+    // A request for an empty key has the path `BUCKET/`. Many HTTP libraries normalize a request
+    // for the key `.` to the same path. Reject such a request, so that the client does not mistake
+    // a listing for the value of that key.
     let is_scan_parameter =
         |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
     let wants_list = || parts.query.pairs.iter().any(|(name, _)| is_scan_parameter(name));
@@ -101,9 +102,9 @@ pub(super) fn key(text: &str) -> Result<Key, KvError> {
     Key::new(text.to_owned()).map_err(|error| KvError::new(Kind::InvalidKey, error.to_string()))
 }
 
-/// Returns the consistency level that the request specifies, or the bucket's level by default. In a
-/// bucket with siblings, the S3 levels `strict` and `strong` default to `quorum`: concurrent values
-/// are retained, so fallback nodes can safely accept writes.
+/// Returns the consistency level that the request specifies, or the bucket's level by default. If
+/// the bucket retains siblings and its level is `strict` or `strong`, the default is `quorum`
+/// instead. Such a bucket keeps concurrent values, so fallback nodes can safely accept writes.
 ///
 /// # Errors
 /// Returns an error if the level is invalid for the bucket, or if `r` or `w` exceeds the

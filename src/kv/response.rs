@@ -62,8 +62,8 @@ pub(super) fn served(reply: &mut KvResponse, served: ServiceLevel) {
     }
 }
 
-/// Formats a dot as `NODE.BOOT.STINT:COUNTER`, such as `2f1c….3.17:2`. The part before the colon
-/// identifies the actor.
+/// Formats a dot as `NODE.BOOT.STINT:COUNTER`, such as `2f1c….3.17:2`. A dot is the unique
+/// identifier of one write. The part before the colon identifies the actor that issued the dot.
 pub(super) fn format_dot(dot: Dot) -> String {
     let actor = dot.actor;
     format!("{}.{}.{}:{}", actor.node, actor.boot, actor.stint, dot.counter)
@@ -112,8 +112,9 @@ pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> KvRes
     if let Some(context) = &error.context {
         set_header(&mut reply, CONTEXT, context);
     }
-    // HTTP libraries retry automatically when they see `retry-after`. If the first attempt of a
-    // write took effect, the client would see only the failed precondition of the retry.
+    // HTTP libraries retry automatically when they see `retry-after`. Omit the header if a write
+    // may have taken effect. The retry could then fail its precondition, and the client would see
+    // only that failure.
     let may_retry = method.is_safe() || error.outcome != Some(Outcome::Unknown);
     if status == StatusCode::SERVICE_UNAVAILABLE && may_retry {
         set_header(&mut reply, "retry-after", "1");

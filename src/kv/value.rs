@@ -26,8 +26,8 @@ pub(super) struct Target<'a> {
 
 impl Target<'_> {
     /// Encodes a causal context for a header. Returns `None` if the key's version vector is too
-    /// long. The client can still delete the key without a context, which supersedes all values
-    /// that the delete finds.
+    /// long. The client can still delete the key without a context. Such a delete supersedes all
+    /// values that it finds.
     fn text(&self, context: Option<&CausalContext>) -> Option<String> {
         let encoded = context?.encode(&kv_context_scope(self.bucket, &self.key));
         encoded
@@ -152,7 +152,7 @@ fn document(status: StatusCode, read: &KvRead, context: Option<&str>) -> KvRespo
 }
 
 /// Builds a `multipart/mixed` response with one part per value. The boundary is the SHA-256 hash of
-/// all values, so a client cannot construct a value that contains it.
+/// all values, so a client cannot construct a value that contains the boundary.
 fn multipart(read: &KvRead) -> KvResponse {
     let mut digest = Context::new(&SHA256);
     for value in &read.values {

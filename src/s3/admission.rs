@@ -12,7 +12,8 @@ use crate::registry::OwnerId;
 use super::access::caller::Caller;
 use super::error::{Code, S3Error};
 
-/// At most one in this many request slots may hold a form that is not yet authenticated.
+/// Number of request slots per unauthenticated browser form. The node divides its request limit by
+/// this number to obtain the limit on such forms.
 const REQUESTS_PER_FORM: usize = 8;
 /// Memory limit for the documents of all requests together.
 const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
@@ -37,8 +38,8 @@ impl Admission {
     /// Creates the limits for a node that accepts `requests_max` concurrent requests and
     /// `bodies_max` concurrent large bodies.
     pub(crate) fn new(requests_max: usize, bodies_max: usize) -> Self {
-        // One caller must leave a quarter of each resource to the others. This costs little in a
-        // cluster that serves a single application.
+        // One caller must leave a quarter of each resource to the others. A cluster that serves a
+        // single application therefore loses little capacity.
         let pool = |capacity: usize, total_max| PermitPool::new(capacity - capacity / 4, total_max);
         Self {
             forms: Semaphore::new((requests_max / REQUESTS_PER_FORM).max(1)),

@@ -135,8 +135,8 @@ impl S3Frontend {
         };
         let mut reply =
             result.unwrap_or_else(|error| reply::error(&error, &method, &resource, &ids));
-        // If the handler did not report a consistency level, as on errors, report the requested
-        // level.
+        // Report the requested consistency level if the handler reported no level, for example
+        // after an error.
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
@@ -156,8 +156,8 @@ impl S3Frontend {
 
     /// Parses the request line and headers, taking the bucket from the host or the path.
     fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
-        // In path style, PUT and HEAD on `/` have no meaning, so the host must name a bucket, even
-        // if that bucket does not exist yet.
+        // PUT and HEAD on `/` have no meaning in path style. For these requests, the host must
+        // therefore name a bucket, even if that bucket does not exist yet.
         let may_name_missing_bucket =
             parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
         let roots = &self.shared.root_domains;
@@ -324,8 +324,8 @@ impl S3Frontend {
         operation.reject_unsupported_headers(&request)?;
         let expectations =
             BodyExpectations::from_request(&request, &payload, operation.body_kind())?;
-        // Only a PutObject can count as small. A part needs a buffer regardless of its size, and
-        // the size of a copy is not known yet.
+        // Only a PutObject can count as a small upload, which needs no buffer slot. A part needs a
+        // buffer regardless of its size, and the size of a copy is not known yet.
         let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
         let permit = transfers_data
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
@@ -335,8 +335,9 @@ impl S3Frontend {
         Ok(Admitted { operation, call, payload, expectations, form: None })
     }
 
-    /// Returns whether `name`, a prefix of the request's host, could be intended as a bucket that
-    /// the caller can read.
+    /// Returns whether the client may have meant `name`, a prefix of the request's host, as a
+    /// bucket name. The caller must be able to read that bucket, and the host must not be a root
+    /// domain.
     fn is_candidate_bucket(&self, request: &Request, name: &str, caller: &Caller) -> bool {
         let can_read = |owner| {
             self.shared

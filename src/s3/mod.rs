@@ -19,13 +19,13 @@
 //! 2. An unsupported header, condition or sub-resource is rejected, never ignored
 //!    (`request::headers`, `request::router`).
 //! 3. A body is polled only after its request has been authenticated and authorized, so a client
-//!    that waits for `100 Continue` is rejected before it sends the body. The only exception is the
-//!    fields of a browser form, which contain the signature. An object body is never buffered in
-//!    full.
+//!    that waits for `100 Continue` is rejected before it sends the body. Only the fields of a
+//!    browser form are read earlier, because they contain the signature. An object body is never
+//!    buffered in full.
 //! 4. Every response has a request ID header, and an error body contains the same ID.
 //!
 //! An object is stored without an S3 checksum unless the client supplies or requests one. Amazon S3
-//! now adds a CRC64NVME by default, but Quorate does not, because it already verifies every byte
+//! now adds a CRC64NVME by default, but Quorate adds none, because it already verifies every byte
 //! with an internal CRC32C.
 
 mod access;

@@ -288,7 +288,7 @@ impl Operation {
         !is_settings_action && !matches!(self, Self::HeadBucket(_))
     }
 
-    /// Returns the consistency level that the request specifies to override the bucket's level.
+    /// Returns the consistency level in the request headers, which overrides the bucket's level.
     ///
     /// # Errors
     /// Returns `InvalidArgument` if the header is not a valid level.

@@ -1,5 +1,5 @@
 //! The request attributes that bucket policy conditions can test, and the source of each condition
-//! key.
+//! key. A *document* is an XML or JSON request body, such as the key list of DeleteObjects.
 
 use std::sync::Arc;
 
@@ -35,8 +35,7 @@ pub(crate) struct RequestAttributes {
     pub(crate) now: UnixMillis,
     /// The copy source, as `bucket/key`.
     pub(crate) copy_source: Option<String>,
-    /// The tags that the request sets, or `None` if they are in a document that has not been read
-    /// yet.
+    /// The tags that the request sets, or `None` if they are in a body that has not been read yet.
     pub(crate) tags: Option<Tags>,
     /// The retention and legal hold that the request sets, or `None` if they are in a document that
     /// has not been read yet.
@@ -125,8 +124,8 @@ impl ConditionKeyValues<'_> {
         match (name, self.upload.filter(|_| POLICY_HEADERS.contains(&name))) {
             (_, Some(UploadState::Unread)) => None,
             (_, Some(UploadState::Found(creation))) => client_values(creation.header(name)),
-            // Only `*` prevents all overwrites. A write that excludes one ETag still replaces any
-            // other object.
+            // Only `If-None-Match: *` prevents all overwrites. A write that names one ETag in this
+            // header can still replace an object with any other ETag.
             ("if-none-match", None) if !is_read(request) => {
                 known_values(request.header(name).filter(|tags| tags.trim() == "*"))
             }

@@ -1,15 +1,14 @@
 //! The authorizer, which makes every access decision for buckets and objects.
 //!
 //! # Evaluation order
-//! 1. A deny in the bucket policy applies to every caller, including the bucket owner. The
-//!    exception is the policy itself: the owner can always manage it, and no policy can allow
-//!    another caller to do so.
-//! 2. An allow in the bucket policy grants access, with two exceptions. The policy may be public
-//!    while public policies are restricted. Or the object may belong to another account, in which
-//!    case the bucket owner cannot grant access that it lacks itself.
+//! 1. A deny in the bucket policy applies to every caller, including the bucket owner. Policy
+//!    management is the exception: the owner can always manage the policy, and no other caller can.
+//! 2. An allow in the bucket policy grants access, with two exceptions. If the bucket restricts
+//!    public policies, a public policy grants nothing to other accounts. A policy also grants no
+//!    access to an object of another account, because the bucket owner lacks that access.
 //! 3. Owners have access to their own resources. The bucket owner may act on the bucket, its keys
-//!    and their tags, and an object owner may act on the object. An account that the operator
-//!    granted some of the bucket owner's rights has those rights.
+//!    and their tags, and an object owner may act on the object. The operator can also grant some
+//!    of the bucket owner's rights to another account (an *operator grant*).
 //! 4. ACLs grant the permissions that they list, unless ACLs are disabled.
 //! 5. Everything else is denied.
 //!
@@ -44,15 +43,15 @@ use super::upload_creation::UploadCreation;
 /// The state of the object to which an access check applies.
 #[derive(Clone, Copy, Debug)]
 enum ObjectState<'a> {
-    /// The object has not been read yet. An action is allowed if some object could allow it.
+    /// The object has not been read yet. An action passes if at least one object could allow it.
     Unread,
     /// The object does not exist.
     Absent,
     /// The object exists and has these settings.
     Found(&'a ObjectSettings),
-    /// Any possible object. An action is denied if some object could deny it. The bucket owner
-    /// counts as the owner of every object here, so this state also covers the information that
-    /// listings reveal.
+    /// Any possible object. An action is denied if some object could deny it. This state guards
+    /// only information that listings also reveal, so the bucket owner counts as the owner of every
+    /// object.
     Any,
 }
 

@@ -16,9 +16,9 @@ use crate::types::Key;
 use super::authorize::{Access, Permit};
 
 impl Access {
-    /// Checks that the caller may read the object, if the condition of a write or delete would
-    /// reveal more than the object's existence. Permission to overwrite or delete an object does
-    /// not imply permission to read it.
+    /// Checks the read permission for a conditional write or delete. The check applies only if the
+    /// condition would reveal more than the object's existence. Permission to overwrite or delete
+    /// an object does not imply permission to read it.
     ///
     /// # Errors
     /// Returns `AccessDenied` or a catalog error.

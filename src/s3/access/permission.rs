@@ -1,11 +1,11 @@
 //! The policy action that each operation requires, and the ownership, grants and ACLs that allow
-//! each action.
+//! each action. An *operator grant* gives an account some of the bucket owner's rights.
 
 use crate::registry::settings::{Permission, Right};
 use crate::s3::operation::Operation;
 
-/// The kind of resource to which an action applies. It determines which owner may perform the
-/// action by default.
+/// The kind of resource to which an action applies. The kind determines whether the bucket owner or
+/// the object owner may perform the action by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ActionTarget {
     /// The bucket. The bucket owner is allowed.
@@ -131,13 +131,13 @@ actions! {
     PutObjectVersionAcl "PutObjectVersionAcl" OwnObject Owner OfObject(Permission::WriteAcp);
     PutObjectVersionTagging "PutObjectVersionTagging" Object Write Neither;
     PutReplicationConfiguration "PutReplicationConfiguration" Bucket Owner Neither;
-    /// Applies to a new object. An ACL that allows writing the object also allows tagging it.
+    /// Sets the tags of a new object. An ACL that allows writing the object also allows tagging it.
     TagNewObject "PutObjectTagging" Key Write OfBucket(Permission::Write);
-    /// Applies to a new object.
+    /// Sets the retention of a new object.
     RetainNewObject "PutObjectRetention" Key Owner Neither;
-    /// Applies to a new object.
+    /// Sets the legal hold of a new object.
     HoldNewObject "PutObjectLegalHold" Key Owner Neither;
-    /// Applies to a new object. This action needs no allow, but a policy can deny it.
+    /// Sets the ACL of a new object. This action is allowed unless a policy denies it.
     ShareNewObject "PutObjectAcl" Key Owner Neither;
 }
 
@@ -157,8 +157,8 @@ impl Action {
     }
 
     /// Returns whether the action manages the bucket policy. The owner may always do so, because a
-    /// policy could otherwise lock the owner out permanently. Other callers never may, because they
-    /// could grant themselves every permission.
+    /// policy could otherwise lock the owner out permanently. Other callers may never manage the
+    /// policy, because they could grant themselves every permission.
     pub(crate) fn manages_policy(self) -> bool {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)
     }

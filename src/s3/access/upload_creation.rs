@@ -78,8 +78,8 @@ fn inferred_headers(object: &NewObject) -> Vec<(String, String)> {
 }
 
 impl Call {
-    /// Reads the upload and completes the authorization of the request. Only the returned call has
-    /// access to the bucket. The upload may already be complete.
+    /// Reads the upload and completes the authorization of the request. Only the returned `Call`
+    /// has access to the bucket. The upload may already be complete.
     ///
     /// # Errors
     /// Returns `NoSuchUpload`, `AccessDenied` or a catalog error.

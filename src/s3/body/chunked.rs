@@ -45,11 +45,11 @@ pub(super) struct Decoder {
     sha256: digest::Context,
     with_trailers: bool,
     trailers: Vec<(String, String)>,
-    /// Whether an empty line followed the trailers. minio-go sends one before the trailer
-    /// signature.
+    /// Whether an empty line followed the trailers. The minio-go client sends such a line before
+    /// the trailer signature.
     saw_empty_line: bool,
-    /// Bytes that may still follow the end of the body. minio-go ends unsigned trailers with two
-    /// empty lines.
+    /// Bytes that may still follow the end of the body. The minio-go client ends unsigned trailers
+    /// with two empty lines.
     optional_suffix: &'static [u8],
 }
 

@@ -17,7 +17,7 @@ use crate::s3::request::Request;
 pub(crate) enum BodyKind {
     /// Object data. The client must declare its length or use chunked transfer encoding.
     Bytes,
-    /// A document, whose size is always bounded.
+    /// An XML or JSON document, whose size is always bounded.
     Document,
     /// The document of CompleteMultipartUpload. Checksum headers describe the assembled object, not
     /// the document.
@@ -74,9 +74,9 @@ impl BodyExpectations {
         Ok(expectations)
     }
 
-    /// Rejects a request if the checksum named by `x-amz-sdk-checksum-algorithm` is missing or uses
-    /// another algorithm. Otherwise, a client whose checksum was lost in transit would wrongly
-    /// assume that the body had been verified.
+    /// Checks that the request has a checksum of the algorithm that `x-amz-sdk-checksum-algorithm`
+    /// names. Without this check, a client whose checksum was lost in transit would wrongly assume
+    /// that the body had been verified.
     fn check_sdk_algorithm(&self, request: &Request, kind: BodyKind) -> Result<(), S3Error> {
         let Some(text) = request.header("x-amz-sdk-checksum-algorithm") else { return Ok(()) };
         let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
@@ -88,7 +88,7 @@ impl BodyExpectations {
         let uses_content_md5 = named == Some(ChecksumAlgorithm::Md5) && self.md5.is_some();
         let is_required = match kind {
             BodyKind::Bytes => true,
-            // Most document requests have an empty body, which needs no checksum.
+            // Most requests of this kind have an empty body, which needs no checksum.
             BodyKind::Document => self.length.is_some_and(|length| length > 0),
             BodyKind::Completion => false,
         };

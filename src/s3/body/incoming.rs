@@ -24,12 +24,13 @@ use crate::s3::metrics;
 
 /// Maximum time for which a client may send no data.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum upload rate in bytes per second. The client gains one second of waiting time for each
-/// such amount that it sends, so a very slow client cannot hold its slot indefinitely.
+/// Minimum upload rate in bytes per second. Each time the client sends this many bytes, the server
+/// is willing to wait one second longer. A very slow client therefore cannot hold its upload slot
+/// indefinitely.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
-/// Timeout for receiving a complete document. It also limits how stale the earlier authorization
-/// can become.
+/// Timeout for receiving a complete XML or JSON document. The request is authorized before its body
+/// is read, so this timeout also limits how stale that decision can become.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum size of a body: 5 GiB, the S3 limit for one PUT or part.
@@ -435,7 +436,7 @@ mod tests {
 
         for (trailer, declared_trailer, code) in [
             ("x-amz-checksum-crc32:NSRBwg==\r\n", Some(Crc32), None),
-            // The ending that minio-go sends, and then the same with an extra line.
+            // These cases are the ending that minio-go sends, and that ending with an extra line.
             ("x-amz-checksum-crc32:NSRBwg==\n\r\n", Some(Crc32), None),
             ("x-amz-checksum-crc32:NSRBwg==\n\r\n\r\n", Some(Crc32), Some("IncompleteBody")),
             ("x-amz-checksum-crc32:AAAAAA==\r\n", Some(Crc32), Some("BadDigest")),

@@ -16,8 +16,8 @@ pub trait Health: Send + Sync + 'static {
     /// Returns whether the node can serve requests now.
     fn is_ready(&self) -> bool;
 
-    /// Returns whether the cluster is healthy, meaning that it can serve all keys according to this
-    /// node's local view. This method never waits for other nodes.
+    /// Returns whether the cluster can serve all keys, according to this node's local view. This
+    /// method never waits for other nodes.
     async fn is_cluster_fit(&self) -> bool;
 }
 

@@ -74,8 +74,9 @@ impl CrossOriginRequest {
 /// Adds the CORS headers that the bucket's rules allow to `reply`.
 ///
 /// If the bucket has any rules, `Vary` is set even for same-origin requests (Fetch Standard, "CORS
-/// protocol and HTTP caches"). Otherwise, a browser could reuse the response cached for an `<img>`
-/// element for a script, which would then be unable to read it.
+/// protocol and HTTP caches"). Without `Vary`, a browser could cache the response for an `<img>`
+/// element and later give it to a script. The cached response has no CORS headers, so the script
+/// could not read it.
 pub(crate) fn add_headers(
     rules: &[CorsRule],
     cors_request: Option<&CrossOriginRequest>,

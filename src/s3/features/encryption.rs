@@ -183,8 +183,8 @@ pub(crate) async fn for_new_object(
     for_copy(call, key, None).await
 }
 
-/// Works like [`for_new_object`] for a copy whose source has the encryption `source`. A copy of an
-/// encrypted object is always encrypted.
+/// Creates the encryption for a copy, as [`for_new_object`] does for a new object. `source` is the
+/// encryption of the source object. A copy of an encrypted object is always encrypted.
 ///
 /// # Errors
 /// Returns the same errors as [`for_new_object`].
@@ -274,8 +274,8 @@ pub(crate) fn check_not_blocked(call: &Call, upload: Option<&Encryption>) -> Res
     }
 }
 
-/// Checks that any encryption headers in a CompleteMultipartUpload request match the upload.
-/// minio-go repeats them there.
+/// Checks that any encryption headers in a CompleteMultipartUpload request match the upload. The
+/// minio-go client repeats the headers in that request.
 ///
 /// # Errors
 /// Returns `InvalidArgument` with the name of the header that differs.
@@ -403,8 +403,8 @@ pub(crate) fn reject_unused_headers(
     }
 }
 
-/// Maps a KMS error to an S3 code. Only an outage of Vault is a 503, because SDKs retry that
-/// status, and a retry cannot fix a token or a policy.
+/// Maps a KMS error to an S3 code. Only an outage of the KMS (HashiCorp Vault) maps to 503. SDKs
+/// retry that status, and a retry cannot fix an invalid Vault token or policy.
 const fn kms_error_code(error: &KmsError) -> Code {
     match error {
         KmsError::NoSuchKey => Code::KmsNotFound,

@@ -56,8 +56,8 @@ pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     name.unwrap_or(resource).parse().map_err(|_| invalid())
 }
 
-/// Returns the key for a write that specifies this key ID. The alias of the managed key yields
-/// `None`, like a write without a key ID, so that the cluster's default key is created on demand.
+/// Returns the key for a write that specifies this key ID. Returns `None` for `alias/aws/s3`. The
+/// write then behaves as if it had no key ID, and the cluster's default key is created on demand.
 ///
 /// # Errors
 /// Returns the same errors as [`key_name`].

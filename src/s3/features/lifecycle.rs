@@ -271,7 +271,8 @@ fn days_or_zero(text: Option<&str>, message: &'static str) -> Result<u32, S3Erro
     u32::try_from(days).map_err(|_| invalid(message))
 }
 
-/// Parses an `Expiration`. The flag is true if `ExpiredObjectDeleteMarker` is explicitly false.
+/// Parses an `Expiration`. The returned flag is true if `ExpiredObjectDeleteMarker` is explicitly
+/// false.
 fn expiration(element: &Element) -> Result<(Option<Expiration>, bool), S3Error> {
     let marker = match element.child("ExpiredObjectDeleteMarker").map(str::trim) {
         Some("true") => Some(true),

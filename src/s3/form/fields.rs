@@ -189,8 +189,8 @@ fn insert_field(
     let value = String::from_utf8(value).map_err(|_| {
         S3Error::argument(&name, "", "The value of a form field must be valid UTF-8.")
     })?;
-    // Reject duplicates, because the policy could otherwise be checked against one value while the
-    // other is used.
+    // Reject a repeated field. Otherwise, the policy could check one value while the upload uses
+    // the other.
     match fields.insert(name.clone(), value) {
         None => Ok(()),
         Some(_) => {

@@ -1,8 +1,9 @@
 //! Browser uploads with HTML forms (S3 API reference, "POST Object").
 //!
-//! The form fields precede the file in the body and contain the signature. After the fields have
-//! been read, the form is converted to an equivalent PutObject request, which is authorized like
-//! any other. The file is streamed as the body of that request.
+//! The form fields precede the file in the body. They include a signed policy, which restricts what
+//! the form may upload. After the fields have been read, the form is converted to an equivalent
+//! PutObject request, which is authorized like any other. The file is streamed as the body of that
+//! request.
 //!
 //! # Invariants
 //! 1. At most [`FIELDS_BYTES_MAX`] bytes are read before the signature is verified. The file is

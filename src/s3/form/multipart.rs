@@ -14,8 +14,8 @@ enum State {
     Preamble,
     /// Searching for the next delimiter. The preceding data belongs to the current part.
     Content,
-    /// Directly after a delimiter. Two hyphens follow the closing delimiter, and a line break
-    /// follows any other.
+    /// Reading the bytes directly after a delimiter. Two hyphens follow the closing delimiter, and
+    /// a line break follows every other delimiter.
     Delimiter,
     /// Reading the header lines of a part.
     Headers,
@@ -47,8 +47,9 @@ pub(super) struct PartHeaders {
 
 /// The decoding state of one form. Part data is returned as slices of the input.
 pub(crate) struct Decoder {
-    /// The delimiter: a line break, two hyphens and the boundary. Its only carriage return is the
-    /// first byte, so a failed partial match cannot overlap the start of another match.
+    /// The delimiter: a line break, two hyphens and the boundary. Only the first byte of the
+    /// delimiter is a carriage return. After a partial match fails, the decoder therefore does not
+    /// need to search the matched bytes again.
     delimiter: Bytes,
     /// The number of delimiter bytes that matched at the end of the previous input.
     matched: usize,

@@ -15,8 +15,8 @@ use crate::s3::error::{Code, S3Error};
 /// Fields that need no condition: the policy and its signature.
 const EXEMPT_FIELDS: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
-/// The JSON form of a policy. Duplicate keys are rejected, because the conditions under one of them
-/// would be lost.
+/// The JSON form of a policy. A repeated JSON key is rejected, because the conditions under one
+/// occurrence would be lost.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {

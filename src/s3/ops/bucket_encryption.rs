@@ -108,7 +108,7 @@ pub(super) fn parse(document: &[u8]) -> Result<DefaultEncryption, S3Error> {
     }
     let under = match rule.all("ApplyServerSideEncryptionByDefault").next() {
         Some(default) => parse_default(default)?,
-        // AWS reports SSE-S3, its base level of encryption, for a rule without this element.
+        // If a rule omits this element, AWS reports SSE-S3, which is its base level of encryption.
         None => DefaultKey::Cluster,
     };
     let bucket_key = match rule.child("BucketKeyEnabled").map(str::trim) {

@@ -82,8 +82,8 @@ impl PutBucketLifecycleConfiguration {
         let bucket = call.bucket()?;
         let mut rules = lifecycle::parse(&document)?;
         if bucket.level != Level::Strong {
-            // At weaker levels, expiration could delete a newly written object in place of the
-            // expired one.
+            // At weaker consistency levels, expiration could delete a newly written object in place
+            // of the expired one.
             let message = format!(
                 "Lifecycle rules require the consistency level 'strong', but this bucket uses \
                  '{}'. To change the level, run 'quorate bucket set NAME --level strong'. \

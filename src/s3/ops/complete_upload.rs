@@ -158,7 +158,7 @@ impl CompleteMultipartUpload {
     }
 }
 
-/// Parses the checksum and checksum type that the headers require of the assembled object.
+/// Parses the expected checksum and checksum type of the assembled object from the headers.
 fn expected_checksum(request: &Request) -> Result<Option<ExpectedChecksum>, S3Error> {
     let kind = checksum_kind(request)?;
     let mut sum = None;

@@ -112,8 +112,8 @@ impl CopyObject {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let is_self_copy = call.access.is_self_copy();
         let restores = self.source.version.is_some();
-        // A storage class in the request counts as a change, because it asks for the object to be
-        // rewritten.
+        // A copy onto the same key must change something. A storage class in the request counts as
+        // a change, because the client is asking for the object to be rewritten.
         let changes_encryption = encryption::may_change(&call)?;
         let changes_nothing = !restores && self.class.is_none() && !changes_encryption;
         if is_self_copy && changes_nothing && matches!(self.directive, MetadataDirective::Copy) {
@@ -138,17 +138,17 @@ impl CopyObject {
         let owned_call = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
         let work = run_copy(call.clone(), reader.head.size, async move {
-            // Decide whether the metadata can be replaced without copying the data. In a bucket
-            // with a sloppy quorum, only one write may reference each extent, because a superseded
-            // write can reappear later.
+            // Decide whether the metadata can be replaced without copying the data. The new write
+            // would then share the stored data (the extents) with the old write. A bucket with a
+            // sloppy quorum forbids such sharing, because a superseded write can reappear later.
             let class = self.class.unwrap_or(owned_call.bucket()?.settings.class);
             let reuses_data = is_self_copy
                 && reader.head.class == class
                 && self.algorithm.is_none()
                 && encryption.is_none()
                 && self.condition.is_always()
-                // A source condition was checked against the opened object, which may have been
-                // overwritten since.
+                // A source condition requires a real copy. The condition was checked against the
+                // opened object, which may have been overwritten since then.
                 && !conditions::has_copy_source(&owned_call.request.headers)
                 && owned_call.catalog().may_share_bytes(owned_call.bucket()?);
             let replaced = match &self.directive {
@@ -196,8 +196,9 @@ async fn copy(
     Ok(call.catalog().put_object(call.bucket()?, key, object, condition, &mut body).await?)
 }
 
-/// Returns the checksums to compute for the copy: the requested algorithm, or otherwise those of
-/// the source. The values must be recomputed, because the copy does not preserve part boundaries.
+/// Returns the checksums to compute for the copy: the requested algorithm, or otherwise the
+/// algorithms of the source. The values must be recomputed, because the copy does not preserve part
+/// boundaries.
 fn checksum_algorithms(
     record: &ObjectRecord,
     requested: Option<ChecksumAlgorithm>,

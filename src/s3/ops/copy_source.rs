@@ -127,8 +127,9 @@ impl CopyBody {
     }
 }
 
-/// Runs `work`, which copies `bytes` bytes, on the bulk runtime if the copy is large. The HTTP
-/// layer cannot make this choice, because a copy request does not declare a length.
+/// Runs `work`, which copies `bytes` bytes, on the bulk runtime (the threads for large transfers)
+/// if the copy is large. The HTTP layer cannot make this choice, because a copy request does not
+/// declare a length.
 pub(super) async fn run_copy<T: Send + 'static>(
     call: Call,
     bytes: u64,

@@ -116,8 +116,8 @@ impl GetObject {
         call: &Call,
         record: &ObjectRecord,
     ) -> Result<(Reply, Range<u64>), S3Error> {
-        // With overrides, an anonymous link could make a browser render a stored image as an HTML
-        // page.
+        // An anonymous request must not override response headers. Otherwise, a link could make a
+        // browser render a stored image as an HTML page.
         if matches!(call.caller, Caller::Anonymous) && !self.overrides.is_empty() {
             let message =
                 "Request specific response headers cannot be used for anonymous GET requests.";
@@ -209,8 +209,8 @@ fn select_all(record: &ObjectRecord) -> Selection {
     Selection { status: StatusCode::OK, range: 0..record.size, checksums, parts: None }
 }
 
-/// Selects one part of a multipart object. Any other object consists of a single part, number 1. As
-/// in AWS, a missing part is a 416 `InvalidPartNumber` error.
+/// Selects one part of a multipart object. An object that was not uploaded in parts has a single
+/// part, number 1. As in AWS, a missing part is a 416 `InvalidPartNumber` error.
 fn select_part(record: &ObjectRecord, number: u16) -> Result<Selection, S3Error> {
     let status = |range: &Range<u64>| match range.is_empty() {
         true => StatusCode::OK,
@@ -226,8 +226,8 @@ fn select_part(record: &ObjectRecord, number: u16) -> Result<Selection, S3Error>
         // upload.
         if index + 1 == usize::from(number) {
             let range = start..start + part.size;
-            // The checksum value covers only this part, but the reported type is the checksum type
-            // of the object's checksum.
+            // The checksum value covers only this part, but the response reports the checksum type
+            // of the whole object.
             let kind = record.checksums.first().map(|sum| sum.kind);
             let typed = |sum: &Checksum| Checksum { kind: kind.unwrap_or(sum.kind), ..sum.clone() };
             let checksums = part.checksums().map(typed).collect();
@@ -257,7 +257,8 @@ async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error>
     Ok(Body::from_stream(counted))
 }
 
-/// Validates the `versionId` parameter. The permit of the call carries the parsed version.
+/// Validates the `versionId` parameter. The parsed version is not returned, because authorization
+/// has already stored it in the `Permit`.
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the version ID is invalid.

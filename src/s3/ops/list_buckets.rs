@@ -34,7 +34,8 @@ impl ListBuckets {
             let message = "max-buckets must be an integer between 1 and 10000";
             return Err(S3Error::argument("max-buckets", &max.to_string(), message));
         }
-        // An empty token starts from the beginning, because some clients always send the parameter.
+        // Treat an empty token as the start of the listing, because some clients always send the
+        // parameter.
         let token = request.query.get("continuation-token").filter(|token| !token.is_empty());
         let after = token.map(decode_token).transpose()?;
         let has_parameters = PARAMETERS.iter().any(|name| request.query.has(name));

@@ -103,8 +103,9 @@ pub(super) fn check_date(retention: Retention, now: UnixMillis) -> Result<(), S3
     Err(S3Error::argument("RetainUntilDate", &dates::iso(retention.until), message))
 }
 
-/// Adds the retention and legal hold headers of an object to `reply`. Each of the two requires its
-/// own permission, in addition to the permission to read the object.
+/// Adds the retention and legal hold headers of an object to `reply`. Reading the retention and
+/// reading the legal hold each require a separate permission, in addition to the permission to read
+/// the object.
 pub(super) fn add_headers(reply: &mut Reply, record: &ObjectRecord, permit: &Permit) {
     let is_allowed = |action| permit.check_action(action, &record.settings).is_ok();
     if let Some(retention) = record.lock.retention

@@ -17,9 +17,10 @@ use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::xml::{DECLARATION, Xml};
 
-/// Time after which a 200 response starts even though the operation is still running. It is longer
-/// than the timeout for an unresponsive replica and shorter than client timeouts. AWS documents
-/// that these operations can report an error inside a 200 response, and SDKs check for one.
+/// Time after which a 200 response starts even though the operation is still running. The delay is
+/// longer than the timeout for an unresponsive replica and shorter than client timeouts. According
+/// to AWS, long-running operations can report an error inside a 200 response, and SDKs check for
+/// such an error.
 const EARLY_RESPONSE_DELAY: Duration = Duration::from_secs(15);
 
 /// Interval between the spaces that keep the connection alive.
@@ -31,8 +32,8 @@ pub(crate) enum LateFailure {
     /// The body contains an error document. This is safe if clients must parse the body to
     /// continue.
     ErrorDocument,
-    /// The response is aborted. Many clients treat any complete 200 as a successful copy and then
-    /// delete the source.
+    /// The response is aborted. An error document would be unsafe for a copy, because many clients
+    /// treat any complete 200 response as success and then delete the source.
     Abort,
 }
 

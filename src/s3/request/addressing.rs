@@ -7,11 +7,12 @@
 //! both styles. A request without a key is rejected in two cases:
 //! 1. It has a parameter or header that applies only to objects, or it lists objects without naming
 //!    a bucket.
-//! 2. It is valid in both styles, the host starts with the name of one of the caller's buckets, and
-//!    a wrong guess would modify data or return a listing in place of an object.
+//! 2. It is ambiguous, and a wrong guess would modify data or return a listing in place of an
+//!    object. A request is ambiguous if it is valid in both styles and its host starts with the
+//!    name of one of the caller's buckets.
 //!
-//! The second rule does not apply to HEAD, because it is harmless and many applications start with
-//! HeadBucket.
+//! The second rule does not apply to HEAD, because a HEAD request is harmless and many applications
+//! start with HeadBucket.
 
 use http::Method;
 
@@ -50,8 +51,8 @@ const OBJECT_OPERATIONS: [&str; 25] = [
     "UploadPartCopy",
 ];
 
-/// Query parameters that apply only to objects if they have a value. The same is true of parameters
-/// that start with `response-`.
+/// Query parameters that indicate an object request when they have a value. Parameters that start
+/// with `response-` are treated in the same way.
 const OBJECT_PARAMETERS: [&str; 3] = ["partNumber", "uploadId", "versionId"];
 
 /// Sub-resources that apply only to objects.
@@ -167,8 +168,8 @@ fn advice(request: &Request) -> String {
     }
 }
 
-/// Returns a parameter or header that shows that a request with a single path segment is intended
-/// for an object.
+/// Returns a parameter or header of `request` that applies only to objects. The request has a
+/// single path segment, which could name either a bucket or an object.
 fn object_evidence(request: &Request) -> Option<String> {
     let from_query = request.query.pairs.iter().find_map(|(name, value)| {
         let value = value.as_deref().unwrap_or_default();

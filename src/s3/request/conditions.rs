@@ -124,7 +124,7 @@ pub(crate) fn parse_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Erro
         return match_attributes(text("if-match"), size, modified);
     }
     match parse_write(headers)? {
-        // Build the same condition for a single ETag that DeleteObjects builds.
+        // For a single ETag, build the same condition as DeleteObjects does.
         WriteCondition::Matches(tags) if tags.len() == 1 => {
             match_attributes(text("if-match"), None, None)
         }

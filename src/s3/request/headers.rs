@@ -105,7 +105,7 @@ const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
 
 /// Headers that are treated as absent when empty, because applications send them for unset
 /// configuration options. Checksums, conditions, locks, customer-provided keys and copy sources are
-/// excluded, because an empty value there is a mistake that must be reported.
+/// not in this list, because an empty value in those headers is a mistake that must be reported.
 const EMPTY_IS_ABSENT: [&str; 22] = [
     "x-amz-acl",
     "x-amz-checksum-algorithm",

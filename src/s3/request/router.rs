@@ -137,9 +137,9 @@ pub(crate) const DELETABLE_SETTINGS: [&str; 2] = ["replication", "website"];
 
 /// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
 ///
-/// An unknown parameter without a value counts as an unknown sub-resource, and so does `?word=`,
-/// which SDKs send for `?word`. Object reads are exempt, because web pages append cache-busting
-/// parameters, as in `font.woff2?85641326`.
+/// An unknown parameter counts as an unknown sub-resource if it has no value (`?word`). An empty
+/// value (`?word=`) is treated in the same way, because SDKs send that form. Object reads are
+/// exempt, because web pages append cache-busting parameters, as in `font.woff2?85641326`.
 fn sub_resource(request: &Request) -> Result<Option<&str>, ()> {
     let reads_object = request.key.is_some() && matches!(request.method.as_str(), "GET" | "HEAD");
     let mut found = None;

@@ -1,9 +1,9 @@
 //! Parser that reads a request document into a small tree and strips namespace prefixes.
 //!
-//! An element that is not in the document's [`Schema`] is rejected by name instead of being
-//! ignored. For example, ignoring a misspelled `VersionId` would delete the wrong version.
-//! Attributes, comments and whitespace between elements have no meaning in S3 documents and are
-//! ignored.
+//! An element that is not in the document's [`Schema`] is never ignored. It causes an error that
+//! names the element. For example, ignoring a misspelled `VersionId` would delete the wrong
+//! version. Attributes, comments and whitespace between elements have no meaning in S3 documents
+//! and are ignored.
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesRef, Event};
