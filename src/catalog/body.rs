@@ -36,7 +36,7 @@ pub enum BodyMd5 {
     /// A finished digest.
     Known([u8; 16]),
     /// A digest that may still be incomplete. While this body is being stored, other requests
-    /// compute its MD5 in parallel with their own.
+    /// compute its MD5 together with the MD5 digests of their own bodies.
     Shared(SharedMd5),
 }
 

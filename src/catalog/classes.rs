@@ -1,8 +1,8 @@
 //! Storage class configuration, which maps each class to replication or to an erasure code.
 //!
-//! Each node may configure the mapping and publishes its settings through gossip. A setting applies
-//! only if all live members agree on it, so the result does not depend on which node receives a
-//! request. A disputed class is treated as unconfigured.
+//! Each node may configure the mapping and publishes its own settings through gossip. A setting
+//! applies only if all live members agree on it, so the result does not depend on which node
+//! receives a request. A class on which the members disagree is treated as unconfigured.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -44,8 +44,9 @@ impl WriteCondition {
         *self == Self::Always
     }
 
-    /// Returns whether a deletion with this condition fails if the object does not exist. AWS fails
-    /// it if an ETag is required, and treats every other condition on a missing object as met.
+    /// Returns whether a deletion with this condition fails if the object does not exist. AWS
+    /// rejects such a deletion if the condition requires an ETag. It treats every other condition
+    /// on a missing object as met.
     pub(in crate::catalog) const fn needs_object(&self) -> bool {
         matches!(self, Self::Matches(_) | Self::Like(ExpectedAttributes { etag: Some(_), .. }))
     }
@@ -106,7 +107,7 @@ impl WriteCondition {
         let is_met = match (self, object) {
             (Self::Always, _)
             | (Self::Absent | Self::Differs(_), None)
-            // The identity of the write was already checked against its row.
+            // The caller has already checked that the row holds the expected write.
             | (Self::Same(_), Some(_)) => true,
             (Self::Absent, Some(_)) => false,
             (Self::Matches(_) | Self::Like(_) | Self::Same(_), None) => return Err(CatalogError::NoSuchKey),

@@ -1,5 +1,6 @@
 //! The encoding policy, which defines the form that a bucket's extents should have and classifies
-//! extents that differ from it. This module performs no I/O.
+//! extents that differ from that form. A *form* is either replication or a specific erasure code.
+//! This module performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +14,10 @@ use super::classes::{ClassSettings, RedundancyScheme};
 /// The default codes of cold classes, in order of preference.
 const DEFAULT_CODES: [(u8, u8); 4] = [(10, 4), (8, 4), (6, 3), (4, 2)];
 
-/// Returns the default code of `class` for replication factor `n`. This is the widest code that is
-/// zone-safe in all `placements` and tolerates as many node failures as replication would. A single
-/// replica needs less space than any code, so `n` = 1 has no default code.
+/// Returns the default code of `class` for replication factor `n`. This is the widest code that
+/// meets two requirements: it survives the loss of a zone in all `placements`, and it tolerates as
+/// many node failures as replication would. A single replica needs less space than any code, so `n`
+/// = 1 has no default code.
 pub(super) fn default_code(
     class: StorageClass,
     placements: &[&FragmentPlacement],
@@ -63,11 +65,11 @@ impl ExtentForm {
 enum ReencodeScope {
     /// Every extent whose form differs from the rule.
     Exact,
-    /// Replicated extents and unsuitable codes. Growing a cluster must not rewrite all data for a
-    /// slightly wider default code.
+    /// Only extents that are replicated or use an unsuitable code. Other extents are left alone, so
+    /// that a growing cluster does not rewrite all data for a slightly wider default code.
     Suitable,
-    /// Only extents that are too wide. This applies if the configuration is disputed or specifies a
-    /// zone-unsafe code.
+    /// Only extents that are too wide. This applies if the members disagree on the configuration,
+    /// or if it specifies a zone-unsafe code.
     TooWideOnly,
 }
 

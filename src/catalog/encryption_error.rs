@@ -5,7 +5,7 @@ use super::key_generation::KeyGeneration;
 /// An error that prevents encrypted data from being written or read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncryptionError {
-    /// The object uses a customer-provided key, and the request has none.
+    /// The object uses a customer-provided key, and the request does not supply one.
     #[error(
         "the object is encrypted with a customer-provided key (SSE-C); send that key with the \
          request"

@@ -1,5 +1,5 @@
-//! Key generations, and the fences that stop new references to a generation while it is being
-//! retired.
+//! Generations of master keys, and their fences. A *fence* makes a node reject new references to a
+//! generation while that generation is being retired.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -62,7 +62,8 @@ struct Fence {
 }
 
 /// This node's fences, by the ID of the retirement that set them. They exist only in memory, so a
-/// retirement confirms after its count that every fence is still in place.
+/// restart removes them. After a retirement has counted the references, it therefore confirms that
+/// every fence is still in place.
 #[derive(Default)]
 pub(super) struct KeyFences(RwLock<BTreeMap<OperationId, Fence>>);
 

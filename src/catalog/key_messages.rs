@@ -58,8 +58,8 @@ pub(super) struct CountPage {
 /// One page of a node's rewrap.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct RewrapPage {
-    /// The number of rows for which the node is the first replica, so that the sum over all nodes
-    /// counts each row once.
+    /// The number of rows for which the node is the first replica. Other rows are excluded, so that
+    /// the sum over all nodes counts each row once.
     pub(super) seen: u64,
     pub(super) rewrapped: u64,
     /// Each row that was not rewrapped, with the reason.

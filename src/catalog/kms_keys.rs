@@ -1,14 +1,14 @@
-//! The cache of keys that an external key management service (KMS), currently Vault, protects.
-//! Vault never reveals its master keys, so each node generates an intermediate key, has Vault
-//! encrypt it, and wraps data keys under it.
+//! The cache of keys that are protected by an external key management service (KMS). The only
+//! supported KMS is Vault. Vault never reveals its master keys, so each node generates an
+//! intermediate key, has Vault encrypt it, and wraps data keys under the intermediate key.
 //!
 //! # Invariants
 //! 1. While Vault responds, a cached key is used for at most [`KEY_FRESH_TIME`] after Vault
 //!    confirmed it.
 //! 2. While Vault is sealed or unreachable, a cached key can decrypt objects for another
-//!    [`KEY_FRESH_TIME`] on every node, because a node that lacks the key requests it from its
-//!    peers. An object therefore stays readable for at least [`KEY_FRESH_TIME`] after its key was
-//!    generated. A rejection by Vault is never overridden in this way.
+//!    [`KEY_FRESH_TIME`] on every node. A node that lacks the key requests it from its peers. An
+//!    object therefore stays readable for at least [`KEY_FRESH_TIME`] after its key was generated.
+//!    A rejection by Vault is never overridden in this way.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -35,8 +35,8 @@ const KEY_FRESH_TIME: Duration = Duration::from_secs(300);
 const KEY_USABLE_TIME: Duration = KEY_FRESH_TIME.saturating_mul(2);
 /// The maximum number of entries in each cache.
 const ENTRIES_MAX: usize = 4_096;
-/// The timeout for requesting a key from peers. It is also the delay before requesting a key again
-/// that no peer had.
+/// The timeout for requesting a key from peers. If no peer had the key, this is also the delay
+/// before the next request.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl KmsError {
@@ -184,7 +184,8 @@ impl KmsClient<'_> {
         Ok(IntermediateKey { secret, encrypted, expires: self.monotonic_now() + KEY_USABLE_TIME })
     }
 
-    /// Replaces each cached key for new objects whose Vault key has been rotated.
+    /// Replaces each intermediate key whose Vault key has been rotated. Only the keys that are used
+    /// for new objects are replaced.
     ///
     /// # Errors
     /// Returns [`EncryptionError::Vault`] if the latest version of a key in use cannot be

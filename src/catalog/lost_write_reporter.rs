@@ -1,5 +1,6 @@
-//! The lost-write reporter: sends each lost write to the first replica of its key, which counts it,
-//! and queries the lists of other replicas.
+//! The reporter of lost writes, which are writes that a concurrent write replaced. It sends each
+//! lost write to the first replica of the key, and that replica counts the write. This module also
+//! queries the lost writes that other replicas have recorded.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -5,10 +5,11 @@
 //! # Invariants
 //! 1. A recorded write was stored but is not the key's current value, and neither writer had seen
 //!    the other's write.
-//! 2. A write that is reissued with a version above a newer write is still one request, and does
-//!    not count as lost.
-//! 3. A write that was replaced on its own side of a network partition before the two sides merged
-//!    did not lose to the other side, regardless of the order in which the writes arrive.
+//! 2. A write may be reissued with a higher version, so that it supersedes a newer write. Both
+//!    attempts belong to one request, so the first attempt does not count as lost.
+//! 3. During a network partition, a write may be replaced by a later write on the same side. The
+//!    replaced write does not count as lost to the other side, regardless of the order in which the
+//!    writes arrive.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -210,8 +211,8 @@ impl LostWrites {
         Ok(())
     }
 
-    /// Removes entries for writes that one of the `concurrent` writes replaced without having seen
-    /// the recorded winner (invariant 3).
+    /// Removes the entries that invariant 3 excludes. An entry is removed if one of the
+    /// `concurrent` writes replaced the entry's write and had not seen the recorded winner.
     fn remove_replaced(
         &self,
         conflict_row: &ConflictRow,

@@ -11,7 +11,8 @@
 //! 3. A key is reported as missing only if a quorum confirms it.
 //! 4. A write that lost to a concurrent write is recorded.
 //! 5. An acknowledged value of the key-value API is retained until a client that has seen it
-//!    supersedes it. In a register, it is retained until any later write replaces it.
+//!    supersedes it. In a register (a key with a single value), the value is retained until any
+//!    later write replaces it.
 
 mod body;
 mod checksum;

@@ -1,4 +1,5 @@
-//! Data keys of encrypted objects: generates, unwraps and rewraps them under their master keys.
+//! Data keys of encrypted objects. This module generates each data key, wraps it under a master
+//! key, unwraps it, and rewraps it after a key rotation.
 
 use crate::cipher::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WrappingKey};
 use crate::registry::{BucketRecord, KeyName, NamedKey, Registry};
@@ -93,7 +94,7 @@ impl Catalog {
     }
 
     /// Rewraps an object's data key under the current generation of its master key. Returns whether
-    /// it used an earlier generation. Only the wrapping changes.
+    /// the data key was wrapped under an earlier generation. Only the wrapping changes.
     pub(super) async fn rewrap_key(
         &self,
         bucket: &BucketRecord,

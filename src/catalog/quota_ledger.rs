@@ -50,9 +50,9 @@ impl UsageEstimate {
         counted + self.in_flight + done
     }
 
-    /// Applies the counts of all current index shards, taken at `counted` or later. A shard without
-    /// a count retains its previous value. If every shard has a count, writes completed before
-    /// `counted` are dropped, because the counts include them.
+    /// Applies the counts of all current index shards. The counts were taken at the time `counted`
+    /// or later. A shard without a count retains its previous value. If every shard has a count,
+    /// writes completed before `counted` are dropped, because the counts include them.
     pub(super) fn apply_counts(
         &mut self,
         counts: Vec<(Bytes, Option<StorageAmount>)>,
@@ -101,7 +101,8 @@ pub(super) struct QuotaReservation {
 }
 
 impl QuotaReservation {
-    /// Marks the write as completed. Its amount counts until a replica's count includes it.
+    /// Marks the write as completed. The ledger adds the write's amount to the usage until a
+    /// replica reports a count that includes the write.
     pub(super) fn done(self) {
         for ledger in &self.ledgers {
             ledger.estimate.lock().record_completed(self.amount, self.clock.monotonic());

@@ -2,8 +2,8 @@
 //! a body.
 //!
 //! The first live replica of each index shard reports that shard's usage, and the gateway adds the
-//! writes that it has admitted since. A quota can therefore be exceeded only by the writes that
-//! other gateways admitted since the last count.
+//! writes that it has admitted since that report. A quota can therefore be exceeded only by the
+//! writes that other gateways admitted since the last count.
 //!
 //! The data of a multipart upload counts from the moment each part is stored. The completion adds
 //! only to the object count.

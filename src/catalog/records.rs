@@ -27,7 +27,8 @@ pub struct ObjectSettings {
     /// The object's tags.
     #[serde(rename = "t", skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
-    /// The time at which the data was written. It is set only if the settings have changed since.
+    /// The time at which the data was written. It is set only if the settings have changed since
+    /// that time.
     #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
     pub written: Option<UnixMillis>,
 }
@@ -48,8 +49,8 @@ pub struct NewObject {
     pub headers: Vec<(String, String)>,
     /// The checksum algorithm and type that a multipart upload was created with.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// The replacement for `checksum` in a stored upload whose algorithm older releases cannot
-    /// decode. Use [`NewObject::begun_with`] to read either field.
+    /// The field that a stored upload uses instead of `checksum` if older releases cannot decode
+    /// the algorithm. Use [`NewObject::begun_with`] to read either field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The object lock settings.
@@ -96,8 +97,8 @@ impl NewObject {
         }
     }
 
-    /// Converts to the form stored in an upload, which releases with only the original checksum
-    /// algorithms can decode.
+    /// Converts to the form that is stored in an upload. Releases that know only the original
+    /// checksum algorithms can decode this form.
     pub(super) fn into_stored(self) -> Self {
         match self.checksum {
             Some((algorithm, _)) if !algorithm.is_original() => {

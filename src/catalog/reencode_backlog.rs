@@ -1,6 +1,6 @@
 //! In-memory state that the re-encoding job shares with the rest of the node: the forms of recently
-//! written extents, and the remaining work in each index shard. A restarted node rebuilds it by
-//! counting again.
+//! written extents, and the remaining work in each index shard. A *form* is either replication or a
+//! specific erasure code. A restarted node rebuilds this state by counting again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -64,8 +64,8 @@ impl MismatchCounts {
 pub(super) struct ShardStatus {
     /// The mismatch counts, or `None` until the shard has been counted under the current policy.
     pub(super) census: Option<MismatchCounts>,
-    /// The plan for which the shard is known to hold no extent that is too wide, identified by its
-    /// first layout version.
+    /// The first layout version of the plan that this shard no longer blocks. None of the shard's
+    /// extents is too wide for that plan.
     pub(super) cleared_for: Option<LayoutVersion>,
     /// The reason why the shard's work is postponed or has failed.
     pub(super) wait_reason: Option<String>,

@@ -214,8 +214,8 @@ impl Catalog {
     }
 
     /// Returns the local purge watermark of a partition, or zero if it is unknown. Writes that
-    /// started at or before the watermark are rejected, and those accepted earlier have reached all
-    /// replicas.
+    /// started at or before the watermark are rejected, and any such write that was already
+    /// accepted has reached all replicas.
     pub(super) fn local_purge_watermark(&self, partition: Partition) -> HybridTime {
         self.coordinator.replica().standings().of(partition).ground.purged
     }

@@ -15,8 +15,8 @@
 //!   object makes the health critical.
 //! - *A node does not respond, or runs an older release.* Its shards are missing from the result,
 //!   which is marked as incomplete.
-//! - *The node that recorded a loss fails.* The records survive, because each member forwards them
-//!   to the next member.
+//! - *The node that recorded a loss fails.* The record of the loss survives, because each member
+//!   forwards its loss records to the next member.
 
 mod listing;
 mod monitor;

@@ -60,8 +60,8 @@ const UNTHROTTLED_TIME: Duration = SCAN_WAIT;
 /// Interval at which unchanged loss records are forwarded again, in case the receiver was rebuilt.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Cluster state whose change indicates that data may have been lost or restored. It rarely
-/// changes, and each change starts a scan immediately.
+/// The cluster state that the scanner watches. A change means that data may have been lost or
+/// restored. The state rarely changes, and each change starts a scan immediately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Conditions {
     /// The layout version that started the last plan, and whether that plan is still running.
@@ -133,7 +133,8 @@ impl ScanState {
         (self.requests, running.max(finished).is_some_and(|duration| duration > SCAN_WAIT))
     }
 
-    /// Returns the last result, raised to the counts of the scan in progress.
+    /// Returns the last result. Where the scan in progress has reached a higher count, that count
+    /// is used.
     pub(super) fn tally(&self) -> Tally {
         let mut tally = self.result.clone();
         if let Some((_, running)) = &self.running {

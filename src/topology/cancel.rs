@@ -1,4 +1,5 @@
-//! Plan cancellation, which is a plan whose target is the member list from before the running plan.
+//! Cancellation of a running plan (a membership change). A cancellation is itself a plan, and its
+//! target is the previous member list.
 //!
 //! A cancellation removes the nodes that the running plan added. These nodes may already be the
 //! only replicas of some data, so a cancellation gets the same safety checks as any other removal.

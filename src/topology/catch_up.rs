@@ -50,8 +50,8 @@ impl Topology {
             status.tenures.note_return(layout.version()).await?;
         }
         if self.membership.has_arrived_late() {
-            // This node joined after the other members raised their fences, so it must raise its
-            // own.
+            // A fence makes a node reject writes that started too long ago. This node joined after
+            // the other members raised their fences, so it must raise its own fence.
             status.floors.begin_anew().await?;
             self.membership.forget_arrival();
         }

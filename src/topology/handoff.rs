@@ -1,4 +1,5 @@
-//! The handoff worker, which sends non-owned rows to their replicas and then deletes them locally.
+//! The handoff worker, which moves *non-owned rows*: rows of partitions for which this node is not
+//! a replica. It sends each row to the row's replicas and then deletes the local copy.
 
 use std::time::Duration;
 
@@ -135,9 +136,9 @@ impl Topology {
         !is_leaving || swept.is_some_and(|swept| swept.plan == last_plan(layout))
     }
 
-    /// Runs a sweep for non-owned rows if one is due, such as rows copied for a plan that was later
-    /// cancelled. Returns false if work remains. `since` is the time at which this node first saw
-    /// `layout`.
+    /// Runs a sweep for non-owned rows if one is due. For example, a sweep finds rows that were
+    /// copied for a plan that was later cancelled. Returns false if work remains. `since` is the
+    /// time at which this node first saw `layout`.
     async fn sweep(&self, layout: &Layout, since: Monotonic) -> Result<bool, ReplicationError> {
         let now = self.coordinator.site().clock.monotonic();
         let swept = self.state.lock().swept;

@@ -1,9 +1,10 @@
 //! Loss assessment: the acknowledged data that a plan would lose by abandoning nodes that are down.
-//! This module performs no I/O.
+//! A plan (a membership change) *abandons* a node if it removes the node without waiting for the
+//! node's data. This module performs no I/O.
 //!
 //! A node that is down cannot report its data, so the assessment uses placement alone. A write is
-//! durable on the nodes that acknowledged it, and it may be lost as soon as that many replicas of
-//! its partition are gone.
+//! durable on the nodes that acknowledged it. If `k` nodes acknowledged a write, the write may be
+//! lost as soon as `k` replicas of its partition are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

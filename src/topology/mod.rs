@@ -1,10 +1,10 @@
 //! Membership changes: staging and committing plans, and running the rebalance that carries them
 //! out.
 //!
-//! Committing a plan sets a target [`Layout`](crate::ring::Layout). One member at a time
-//! coordinates the rebalance. It collects every member's progress and proposes the next layout to
-//! the metadata voters. That layout reassigns some partitions, within the rules of
-//! [`reconfiguration`](crate::reconfiguration).
+//! A *plan* is a set of changes to the members. Committing a plan sets a target
+//! [`Layout`](crate::ring::Layout). One member at a time coordinates the rebalance. It collects
+//! every member's progress and proposes the next layout to the metadata voters. That layout
+//! reassigns some partitions, within the rules of [`reconfiguration`](crate::reconfiguration).
 //!
 //! Each node copies the partitions that it will gain, catches up once it is assigned, and hands off
 //! the partitions that it has lost. All durable state is in the layout and the replicas, so any
@@ -14,7 +14,7 @@
 //! 1. A layout becomes active on any node only after a majority of the metadata voters has accepted
 //!    it.
 //! 2. A node reports its progress only for the layout version in the request.
-//! 3. A row is deleted only after all replicas have the row and its bytes.
+//! 3. A former replica deletes a row only after all current replicas have the row and its bytes.
 //!
 //! # Failure handling
 //! - *The coordinating member dies.* Another member takes over. The next Paxos round finds any

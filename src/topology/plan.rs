@@ -1,4 +1,5 @@
-//! Plans for membership changes: staging, previewing and committing them.
+//! Plans for membership changes: staging, previewing and committing them. A plan *abandons* a
+//! leaving member that is down, which means that the plan does not wait for that member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,7 +84,8 @@ pub(super) struct Plan {
     pub(super) is_cancellation: bool,
 }
 
-/// Returns whether a node is up and has published its startup facts, of which the zone is the last.
+/// Returns whether a node is up and has published its startup facts through gossip. The node
+/// publishes its zone last.
 fn has_startup_facts(peer: &PeerState) -> bool {
     peer.liveness == Liveness::Up && peer.facts.contains_key(facts::ZONE)
 }
@@ -486,7 +488,8 @@ impl Topology {
             if rebalance.goal.is_none() {
                 rebalance.origin = layout.members().to_vec();
             }
-            // An abandoned member that the new plan keeps is no longer abandoned.
+            // If the new plan keeps a member that was abandoned, that member is no longer
+            // abandoned.
             rebalance.lost.retain(|node| plan.target.member(*node).is_none());
             rebalance.goal = Some(Box::new(plan.target));
             rebalance.lost.extend(plan.abandoned);
@@ -500,8 +503,8 @@ impl Topology {
         Ok(next)
     }
 
-    /// Rejects the plan unless every node that it does not abandon is known to support membership
-    /// changes.
+    /// Rejects the plan unless every node is known to support membership changes. Nodes that the
+    /// plan abandons are exempt.
     fn check_releases(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
         let peers = self.membership.gossip().peers();
         let nodes = layout.members().iter().chain(&plan.members).map(|member| member.node);

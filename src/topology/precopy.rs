@@ -1,5 +1,6 @@
-//! The pre-copy worker, which copies the partitions that this node will gain while the current
-//! replicas still serve them. When the node is assigned, it lacks only the most recent writes.
+//! The pre-copy worker, which copies the partitions that this node will gain. The current replicas
+//! still serve those partitions during the copy. When the node becomes a replica, it lacks only the
+//! most recent writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const LAG_ROWS_MAX: u64 = 1_000;
 
 /// The maximum number of extents whose bytes may still be missing after the first pass. These are
-/// recent writes, or extents with no available source. A leaving replica keeps them until they have
-/// arrived.
+/// recent writes, or extents with no available source. A leaving replica keeps these extents until
+/// they have arrived on this node.
 const MISSING_EXTENTS_MAX: usize = 4;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -1,11 +1,11 @@
-//! Shrinking a cluster below the width of an erasure code. The plan keeps its leaving nodes until
-//! all objects are re-encoded.
+//! Shrinking a cluster below the width of an erasure code, which is the code's number of fragments.
+//! The plan keeps its leaving nodes until all objects are re-encoded.
 //!
 //! # Invariant
-//! A preference list may become shorter than a code that a bucket has used only after every member
-//! has reported, for the current layout, that it does not block the plan. Abandoned members need
-//! not report. All other steps of the plan continue meanwhile, so that replicated data regains its
-//! redundancy without waiting for the re-encoding.
+//! A preference list must stay at least as long as the widest code that any bucket has used. This
+//! limit is lifted only after every member has reported, for the current layout, that it does not
+//! block the plan. Abandoned members need not report. All other steps of the plan continue
+//! meanwhile, so that replicated data regains its redundancy without waiting for the re-encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

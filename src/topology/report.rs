@@ -89,8 +89,8 @@ pub struct PlanReport {
     pub minimum: u32,
     /// The estimated bytes to move, or `None` if a member does not report its disk usage.
     pub bytes: Option<ByteCount>,
-    /// The minimum duration under client load, in seconds. It is the time that the node that gains
-    /// the most data needs to fetch that data, at the fetch rate of the reporting node.
+    /// The minimum duration under client load, in seconds. It is the largest amount of data that
+    /// any node gains, divided by the fetch rate of the reporting node.
     #[serde(default)]
     pub least_seconds: Option<u64>,
     /// Warnings that do not block the commit.

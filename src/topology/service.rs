@@ -75,11 +75,12 @@ pub(super) struct MemberProgress {
 /// This node's in-memory rebalance state. All of it can be rebuilt after a restart.
 #[derive(Default)]
 pub(super) struct RebalanceState {
-    /// Partitions to gain whose rows have been copied at least once.
+    /// The partitions that this node will gain and has copied at least once.
     pub(super) copied_once: BTreeSet<Partition>,
-    /// Partitions to gain, with the time at which each was last fully copied.
+    /// The partitions that this node will gain, with the time at which each was last fully copied.
     pub(super) precopied: BTreeMap<Partition, crate::env::Monotonic>,
-    /// Assigned partitions, with the epoch in which this node merged the previous replicas.
+    /// Assigned partitions, with the epoch in which this node merged the rows of the previous
+    /// replicas.
     pub(super) settled: BTreeMap<Partition, Epoch>,
     /// The handoff state of partitions that this node has left.
     pub(super) handoffs: BTreeMap<Partition, HandoffState>,
@@ -105,9 +106,9 @@ pub struct Topology {
     pub(super) hints: Arc<Hints>,
     pub(super) membership: Arc<Membership>,
     pub(super) state: Arc<Mutex<RebalanceState>>,
-    /// A lock that every task that copies rows to this node holds in shared mode, from before it
-    /// reads the layout. Acquiring it exclusively guarantees that no more rows arrive for an
-    /// earlier layout.
+    /// The lock for copying rows to this node. Each copy task acquires it in shared mode before the
+    /// task reads the layout. Acquiring the lock exclusively guarantees that no more rows arrive
+    /// for an earlier layout.
     pub(super) copying: Arc<RwLock<()>>,
     /// One notifier per worker, signalled when the active layout changes.
     pub(super) layout_changed: [Arc<Notify>; 4],

@@ -15,8 +15,9 @@ use super::uncounted::joins;
 /// The shortest pause that can count as a stall. A handoff alone waits ten seconds for late writes.
 const STALL_MIN: Duration = Duration::from_secs(30);
 
-/// Returns the longest normal pause of a plan that moved `done` partitions in the time `active`,
-/// `parallel` at a time. Partitions finish in batches, so the limit is the duration of two batches.
+/// Returns the longest pause that is normal for a plan. The plan has moved `done` partitions during
+/// the time `active`, and it moves `parallel` partitions at a time. Partitions finish in batches,
+/// so the limit is the duration of two batches.
 fn longest_pause(active: Duration, done: u64, parallel: u64) -> Duration {
     let batches = u32::try_from(done / parallel.max(1)).unwrap_or(u32::MAX).max(1);
     (active.saturating_mul(2) / batches).max(STALL_MIN)

@@ -1,9 +1,9 @@
 //! Uncounted replicas: replicas on live nodes that do not count toward quorums.
 //!
-//! A joining replica counts once it has merged the previous replicas, and a rebuilding replica
-//! counts once its data is restored. Only the node itself knows when that has happened. The survey
-//! queries only the nodes that the layout or gossip shows as joining or rebuilding, so it sends
-//! nothing in a stable cluster.
+//! A joining replica counts once it has merged the rows of the previous replicas, and a rebuilding
+//! replica counts once its data is restored. Only the node itself knows when that has happened.
+//! This module therefore runs a *survey*, which queries the nodes that are joining or rebuilding
+//! according to the layout or gossip. The survey sends nothing in a stable cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -9,8 +9,8 @@
 //!   just before the upload is deleted. A part that arrives after its tombstone loses the merge.
 //! - *A completion is retried.* The upload is retained for days, together with the original
 //!   response.
-//! - *The bucket is deleted concurrently.* It accepts no more writes, and its rows do not count as
-//!   references.
+//! - *The bucket is deleted concurrently.* The bucket accepts no more writes, and its rows do not
+//!   count as references to extents.
 
 use bytes::Bytes;
 
@@ -141,7 +141,8 @@ impl GarbageCollector {
         }) {
             return Ok(());
         }
-        // A write that lost a race as a `null` version may have been retried with a version ID.
+        // A write may have lost a race while it was a `null` version, and its retry may have
+        // received a version ID.
         let is_null_version =
             |row: &VersionRow| row.stored.as_ref().is_some_and(|version| version.is_null);
         let row_key = version_row_of(object, name);

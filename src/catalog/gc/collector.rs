@@ -5,14 +5,14 @@
 //! - *A reader has just read the replaced object record.* No extent is freed before the read grace
 //!   period ends. That period is at least twice the longest time that a request can go without
 //!   progress.
-//! - *The write that replaced the object record is not the current one.* The collector reads the
-//!   record again from the replicas, without fallback nodes, and requires a quorum to hold it.
-//!   Every extent that the record references is retained.
-//! - *An unacknowledged write on an unreachable replica references the extent, and wins when that
-//!   replica returns.* While a replica is down, no extent of its keys is freed, for up to
-//!   [`REPLICA_DOWN_GRACE_PERIODS`] grace periods. A write that is assigned a new version above a
-//!   newer write needs a majority of the replicas for its acknowledgement, so a quorum read sees
-//!   it.
+//! - *The write that replaced the object record is not the key's current write.* The collector
+//!   reads the record again from the replicas, without fallback nodes, and requires a quorum to
+//!   hold it. Every extent that the record references is retained.
+//! - *An unreachable replica holds an unacknowledged write that references the extent.* That write
+//!   may win when the replica returns. While a replica is down, the collector therefore frees no
+//!   extent of that replica's keys, for up to [`REPLICA_DOWN_GRACE_PERIODS`] grace periods. A write
+//!   can also be reissued with a higher version, so that it supersedes a newer write. A reissued
+//!   write is acknowledged only after a majority of the replicas has it, so a quorum read sees it.
 //! - *A part's extents now belong to the completed object.* The collector checks all rows of the
 //!   key: the object record, the uploads that are being completed, and the parts.
 //! - *A completion was interrupted, and the client does not retry it.* Its extents are retained,
@@ -20,8 +20,9 @@
 //! - *A manifest cannot be read.* Its references are unknown, so nothing is freed.
 //! - *This node crashes during a pass.* Unprocessed entries remain in the queue, and freeing an
 //!   extent is idempotent.
-//! - *All replicas have queued the same work.* A replica waits longer the later it is in the
-//!   preference list, and removes the entries of extents that are already freed.
+//! - *All replicas have queued the same work.* Each replica waits longer than the previous one in
+//!   the preference list. It then removes the entries of extents that another replica has already
+//!   freed.
 //! - *The object became a noncurrent version.* The version's row is read after the object record.
 //! - *The bucket was deleted.* Its rows do not count as references.
 
@@ -304,8 +305,8 @@ impl GarbageCollector {
         rows: Vec<(GcEntryKey, Bytes)>,
         GcDelays { grace, full_grace, completing, upload_retention, .. }: GcDelays,
     ) -> Result<Vec<DueEntries>, CatalogError> {
-        // Use the time that was checked against peers. With a fast local clock, this node could
-        // free extents that unreachable replicas still reference.
+        // Use the time that was checked against the clocks of peers. With a fast local clock, this
+        // node could free extents that unreachable replicas still reference.
         let now = self.catalog.coordinator.site().time_of_day().0;
         let layout = self.catalog.coordinator.layout()?;
         let mut due: Vec<DueEntries> = Vec::new();

@@ -70,9 +70,9 @@ impl GarbageCollector {
         if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
             return Ok(Some(references));
         }
-        // Read the object record after the uploads. A completion moves references from the upload
-        // to the object record and never back, so an extent found in neither place was unreferenced
-        // at some instant.
+        // Read the object record after the uploads. A multipart completion moves references from
+        // the upload to the object record, and never back. If neither read finds an extent, the
+        // extent was therefore unreferenced at some instant.
         for prefix in uploads_of_key(&object.sort) {
             self.scan_uploads(object, replication.n, prefix, &mut |_, row| {
                 references.add_optional(body_of_upload_row(&row));

@@ -19,10 +19,10 @@
 //!   expired object does not get two delete markers, because the second deletion finds a different
 //!   write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
-//! - *This node's clock is ahead.* The worker uses the time checked against its peers
-//!   (`NodeContext::time_of_day`).
-//! - *A shard has no quorum, or an action fails.* The scan continues with the rest, and the next
-//!   scan retries.
+//! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
+//!   its peers (`NodeContext::time_of_day`).
+//! - *A shard has no quorum, or an action fails.* The scan continues with the remaining shards and
+//!   actions, and the next scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
 //!   at most one deletion.
 //! - *A node crashes during a scan.* The next scan starts from the beginning.

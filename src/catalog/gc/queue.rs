@@ -1,16 +1,18 @@
 //! The garbage collection queue. When a write drops a reference to an extent, the same batch queues
-//! that extent. The collector later checks whether another row of the same key references the
-//! extent, and frees it otherwise.
+//! that extent. The collector later frees the extent, unless another row of the same key references
+//! it.
 //!
 //! An extent can be referenced by its object record, by a noncurrent version, by a part that has
 //! not been deleted, or by an upload that is being completed. An extent belongs to one key and was
 //! committed by one write, so normally only one version references it. There are three
 //! complications:
 //!
-//! - The version's name may differ from the name in an object record. A write that loses a race is
-//!   retried with a higher name, and a replica that accepted the first attempt is not notified.
-//! - Several versions may reference the extents of a part. An upload that is completed twice with
-//!   different parts, before the first completion is acknowledged, produces two objects.
+//! - A version's internal name, which orders the versions of a key, may differ from the name in a
+//!   replica's object record. A write that loses a race is retried with a higher name, and a
+//!   replica that accepted the first attempt is not notified.
+//! - Several versions may reference the extents of a part. A client may complete an upload again
+//!   with different parts before the first completion is acknowledged. The upload then produces two
+//!   objects.
 //! - A version may reference extents that are newer than itself, if it was moved to another storage
 //!   class.
 
@@ -242,7 +244,8 @@ fn decode_change<T: Format>(
 fn earliest_referrer_time(before: Option<&ObjectRow>, incoming: &ObjectRow) -> HybridTime {
     let since = |row: &ObjectRow| {
         let name = HybridTime(VersionState::of(row)?.name.not_before());
-        // Any node may complete an upload, and each node picks its own version name.
+        // Any node may complete an upload, and each node picks its own version name. The bound must
+        // therefore cover every version that the upload can produce.
         let upload = row.object.as_ref()?.upload;
         Some(upload.map_or(name, |upload| name.min(earliest_version_time(upload))))
     };

@@ -1,8 +1,8 @@
 //! The reference checker for stranded extents, which are extents that this node cannot fetch or
 //! hand off.
 //!
-//! It checks whether any object references them, to distinguish lost data from the remains of
-//! failed PUTs. It deletes nothing.
+//! The checker determines whether any object references such an extent. The result distinguishes
+//! lost data from the remains of failed PUTs. The checker deletes nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

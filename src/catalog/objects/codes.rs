@@ -13,7 +13,7 @@ use crate::types::Code;
 
 impl Catalog {
     /// Registers the erasure code of `params` with the bucket. If not all members can be notified,
-    /// it returns parameters for replication instead.
+    /// this function returns parameters for replication instead.
     pub(super) async fn with_registered_code(&self, params: BlobWriteParams) -> BlobWriteParams {
         let Some(code) = params.code else { return params };
         match self.register_code(&params.object, code).await {
@@ -78,8 +78,8 @@ impl Catalog {
         self.class_faults_in(&layout, &placements.target, layout.storage_nodes())
     }
 
-    /// Returns the misconfigurations that the settings of `layout`'s members would have with
-    /// `placement` and `nodes` storage nodes.
+    /// Checks the settings of `layout`'s members against a cluster that has `placement` and `nodes`
+    /// storage nodes. Returns the misconfigurations.
     pub(in crate::catalog) fn class_faults_in(
         &self,
         layout: &Layout,

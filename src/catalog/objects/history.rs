@@ -1,5 +1,5 @@
 //! The write history of a key: its current write, and the lost writes that its replicas have
-//! recorded.
+//! recorded. A *lost write* is a write that a concurrent write replaced.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::types::{Key, NodeId};
 pub struct CurrentWrite {
     /// The HLC timestamp of the write.
     pub stamp: Stamp,
-    /// The version vector of all writes that precede it.
+    /// The version vector of all writes that precede this write.
     pub seen: VersionVector,
     /// The object's size in bytes and its ETag, or `None` for a tombstone.
     pub object: Option<(u64, String)>,

@@ -1,8 +1,8 @@
 //! The availability check for the objects in one index shard, which runs one page at a time.
 //!
-//! The check starts from object metadata, so unreferenced data is never reported. It lists one
-//! replica and writes nothing. That replica may be stale and reference freed data, so an object is
-//! reported as unreadable only after a quorum read confirms its metadata.
+//! The check starts from object metadata, so unreferenced data is never reported. It reads the rows
+//! of a single replica and writes nothing. That replica may be stale and reference freed data, so
+//! an object is reported as unreadable only after a quorum read confirms its metadata.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -315,8 +315,9 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Drops unreadable versions that a quorum shows to be overwritten or deleted, and unused
-    /// version rows whose data is incomplete.
+    /// Drops two kinds of stale results. The first is an unreadable version that was overwritten or
+    /// deleted, according to a quorum. The second is an unused version row whose data is
+    /// incomplete.
     async fn without_stale(&self, bucket: &BucketRecord, all: Vec<Inspected>) -> Vec<Inspected> {
         let mut is_stale = Vec::with_capacity(all.len());
         for batch in all.chunks(CONFIRM_CONCURRENCY) {
@@ -336,7 +337,7 @@ impl Catalog {
     /// counts as used.
     ///
     /// An unused row is either a replaced `null` version, or a copy of the current version that an
-    /// interrupted PUT left behind and that re-encoding does not update.
+    /// interrupted PUT left behind. Re-encoding does not update such a copy.
     async fn is_unused_row(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
         if stored.row.table != TableId::Versions {
             return false;

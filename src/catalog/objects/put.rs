@@ -91,8 +91,8 @@ impl Catalog {
         Ok(receipt)
     }
 
-    /// Checks a condition early, so that a write that would fail is rejected at once. An object
-    /// that was completed from `upload` passes the check.
+    /// Checks a condition early, so that a write that would fail is rejected at once. The check
+    /// always passes if the current object was completed from `upload`.
     pub(in crate::catalog) async fn check_condition(
         &self,
         bucket: &BucketRecord,

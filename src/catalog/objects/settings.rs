@@ -122,9 +122,9 @@ impl Catalog {
         self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
     }
 
-    /// Returns whether two writes of one key may reference the same extents. They may not in a
-    /// sloppy-quorum bucket, regardless of the request's consistency level, or in a versioned
-    /// bucket, which retains both writes.
+    /// Returns whether two writes of one key may reference the same extents. Sharing is not allowed
+    /// in a sloppy-quorum bucket, regardless of the request's consistency level. It is also not
+    /// allowed in a versioned bucket, which retains both writes.
     #[must_use]
     pub fn may_share_bytes(&self, bucket: &BucketRecord) -> bool {
         let bucket_level =

@@ -1,6 +1,6 @@
-//! Transition of an object to another storage class. The data is rewritten in the form of the new
-//! class, and the record is then updated to reference it. The ETag, dates, versions, locks and tags
-//! do not change.
+//! Transition of an object to another storage class. The data is rewritten with the replication or
+//! erasure code of the new class. The record is then updated to reference the new data. The ETag,
+//! dates, versions, locks and tags do not change.
 //!
 //! Data is copied in its stored form, so encrypted objects need no key. Extents move in batches,
 //! each with its own record update, so finished work is not repeated however large the object is.
@@ -13,8 +13,8 @@
 //!   scan continues after the last committed batch.
 //! - *A client is reading the object.* The old extents are retained for the read grace period, as
 //!   after an overwrite.
-//! - *A replica has not yet stored its share of a new extent.* The record references the old extent
-//!   until all replicas have their shares.
+//! - *A replica has not yet stored its share (a full copy or one fragment) of a new extent.* The
+//!   record references the old extent until all replicas have their shares.
 //! - *Too many nodes are down to write the erasure code.* The object stays in its class until the
 //!   next scan.
 
@@ -156,8 +156,8 @@ impl Catalog {
         Ok(moved)
     }
 
-    /// Copies one extent and waits until all nodes of the copy have their shares. The copy is
-    /// replicated if the code in `params` cannot currently be written.
+    /// Copies one extent, and waits until every node that stores the new extent has its share. The
+    /// copy is replicated if the code in `params` cannot currently be written.
     pub(in crate::catalog) async fn copy_extent(
         &self,
         params: BlobWriteParams,

@@ -14,13 +14,13 @@
 //! 1. A record references a new extent only after every replica or fragment of that extent is
 //!    durable, and only if the record still references the body that was copied. The old extents
 //!    are garbage collected like those of an overwritten object.
-//! 2. Only the location of the body changes. The stored bytes are copied unchanged, so no key is
-//!    needed.
+//! 2. Only the location of the body changes. The stored bytes are copied unchanged, so no
+//!    encryption key is needed.
 //! 3. A rewrite never overrides a client's write. It uses Paxos in strong buckets, and a
 //!    [revision](crate::replication::QuorumCoordinator::revise) elsewhere.
-//! 4. A shard is cleared for a shrinking plan only by a complete count that found no extent that is
-//!    too wide. That count must start after all requests that could still commit such an extent
-//!    have ended.
+//! 4. A shard is cleared for a shrinking plan only if a complete count finds that none of its
+//!    extents is too wide. That count must start after all requests that could still commit an
+//!    extent that is too wide have ended.
 //!
 //! # Failure cases
 //! - *A node crashes.* All progress is stored in the records. Unreferenced extents are collected as

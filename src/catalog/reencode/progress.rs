@@ -1,5 +1,6 @@
 //! Assignment of shards to re-encoding nodes, the check that blocks a shrinking plan, and progress
-//! reports for operators.
+//! reports for operators. A *shrinking plan* is a membership change that shortens the preference
+//! lists by removing nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +43,9 @@ impl Catalog {
 
     /// Returns the shards of `bucket` that this node re-encodes.
     ///
-    /// The first replica that is not declared lost always selects itself, and a plan waits for all
-    /// such nodes. Differing liveness views therefore never leave a shard unchecked.
+    /// Among a shard's replicas that are not declared lost, the first one always selects the shard.
+    /// A plan waits for all of these nodes. Differing liveness views therefore never leave a shard
+    /// unchecked.
     pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
         let is_own = |shard: &Bytes| {
             let replica_set = ReplicaSet::of(layout, layout.partition_of(shard));

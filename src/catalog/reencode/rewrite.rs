@@ -1,5 +1,5 @@
-//! The rewrite of one body. It copies the mismatching extents and then updates the record to
-//! reference the copies.
+//! The rewrite of one body. It copies the extents that do not match their storage class, and then
+//! updates the record to reference the copies.
 
 use std::time::Duration;
 
@@ -146,7 +146,8 @@ impl Catalog {
         let clock = &self.coordinator.site().clock;
         let started = clock.monotonic();
         let copy = self.copy_extent(params.clone(), extent).await?;
-        // Falling back to replicas is an improvement only for an extent that is at risk.
+        // The writer may have fallen back to replication. A replicated copy is an improvement only
+        // if the original extent is at risk.
         if copy.code != params.code && mismatch < Mismatch::ZoneUnsafe {
             self.blobs.discard(vec![copy], &params);
             let reason = "too few nodes accepted the fragments".to_owned();

@@ -1,4 +1,5 @@
-//! The paged scan of one index shard for bodies that differ from their storage class.
+//! The paged scan of one index shard for object bodies whose replication or erasure code does not
+//! match their storage class.
 
 use std::collections::BTreeSet;
 
@@ -303,8 +304,8 @@ impl Catalog {
         Ok(extents.into_iter().filter_map(classify).collect())
     }
 
-    /// Returns whether all nodes that are not declared lost confirm that too few fragments of
-    /// `extent` exist.
+    /// Returns whether too few fragments of `extent` exist. Every node must confirm this, except
+    /// nodes that are declared lost.
     pub(super) async fn is_unrecoverable(
         &self,
         bucket: &BucketRecord,

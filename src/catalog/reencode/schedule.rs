@@ -1,6 +1,7 @@
-//! The schedule of one index shard. It determines when the shard's mismatched objects are counted
-//! and rewritten, and when the shard stops blocking a shrinking plan (a membership change that
-//! shortens the preference lists). This module performs no I/O.
+//! The re-encoding schedule of one index shard. It determines when objects that do not match their
+//! storage class are counted and rewritten. It also determines when the shard stops blocking a
+//! shrinking plan (a membership change that shortens the preference lists). This module performs no
+//! I/O.
 
 use std::time::Duration;
 
@@ -144,7 +145,8 @@ impl Schedule {
         self.is_counted = pass.kind == PassKind::Count;
         self.count_at = now;
         if pass.has_rewritten {
-            // A multipart completion or a tag change may have read a body before the rewrite.
+            // A multipart completion or a tag change may have read a body before the rewrite, and
+            // may still commit the old extents.
             self.settled_at = now + self.settle;
         }
         let is_success = match pass.kind {

@@ -71,8 +71,8 @@ const PAGE_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// shortens the read grace period, so replaced extents are freed quickly and the job can continue.
 const USED_PERCENT_MAX: u64 = 92;
 
-/// A code is used only if all its nodes are up in at least `1 / PARTITIONS_PER_USABLE` of the
-/// partitions. The writer tries 16 partitions.
+/// A code is used only if at least `1 / PARTITIONS_PER_USABLE` of the partitions have a live node
+/// for every fragment. The writer tries 16 partitions.
 const PARTITIONS_PER_USABLE: usize = 3;
 
 /// The number of consecutive failures after which a shard counts as stuck.
@@ -222,9 +222,9 @@ impl Reencoder {
 
     fn assign(&mut self, layout: &Layout, now: Monotonic) {
         let mut before = std::mem::take(&mut self.tasks);
-        // A member that is too old to read erasure codes would change the meaning of every class. A
-        // member that is down and declared lost is ignored, because a new node may never have
-        // learned its release.
+        // A member whose release is too old to read erasure codes would change the meaning of every
+        // class. A member that is down and declared lost is ignored, because a new node may never
+        // have learned its release.
         let is_behind = |node: NodeId| {
             let is_gone = layout.course().lost.contains(&node) && !self.catalog.is_node_up(node);
             !is_gone && !self.catalog.coordinator.peers().knows_kept(node)
@@ -394,8 +394,8 @@ impl Reencoder {
             worst = worst.max(Some(mismatch));
             bytes += extent.length;
         }
-        // A completion is counted after it has become an object. Until then, it matters only to a
-        // shrinking plan.
+        // An upload that is being completed is counted after it has become an object. Until then,
+        // the upload matters only to a shrinking plan.
         let is_completion = matches!(body.holder, BodyRecord::Completion);
         if let Some(mismatch) = worst.filter(|it| !is_completion || *it == Mismatch::TooWide) {
             pass.found.add(mismatch, StorageAmount::one(bytes));

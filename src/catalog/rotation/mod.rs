@@ -1,5 +1,6 @@
-//! Key rotation. This module counts the records that depend on a key generation, rewraps them, and
-//! retires the generation.
+//! Key rotation. This module counts the records that depend on one generation of a master key,
+//! rewraps those records, and retires the generation. During a retirement, a *fence* on each node
+//! rejects new references to the generation.
 //!
 //! Each node processes its local rows instead of using quorum listings. Stale replicas, hinted
 //! rows, and values that only a minority has accepted can all become current later, so they are
@@ -9,8 +10,8 @@
 //! 1. A rewrap is a revision of a write, not a new write. It preserves the version, the causal
 //!    context and the modification time, and it cannot undo a concurrent write at any consistency
 //!    level.
-//! 2. Unless it is forced, a retirement deletes a generation only after a complete count found no
-//!    reference while every member rejected new references.
+//! 2. Unless it is forced, a retirement deletes a generation only after a complete count has found
+//!    no reference. Every member must reject new references throughout that count.
 //!
 //! # Failure cases
 //! - *A gateway has not seen the rotation, or a write is in flight.* Either the count finds the

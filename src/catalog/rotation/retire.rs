@@ -1,5 +1,5 @@
-//! Retirement of a key generation. It counts the references, fences the generation, counts again,
-//! and then deletes the generation.
+//! Retirement of a key generation. A retirement counts the references and then sets a *fence*,
+//! which makes every member reject new references. It then counts again and deletes the generation.
 
 use futures_util::future::join_all;
 

@@ -105,8 +105,9 @@ impl KeyRotation<'_> {
         Ok(done)
     }
 
-    /// Switches every member to the latest Vault key versions, so that no outdated record is
-    /// written behind the rewrap's position. Returns one message per member that failed.
+    /// Switches every member to the latest Vault key versions, so that no member uses an outdated
+    /// version for a row that the rewrap has already passed. Returns one message per member that
+    /// failed.
     async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
         // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not
         // converge.

@@ -31,7 +31,8 @@ pub(crate) enum BodyLocation {
     /// Stored in these extents, in order. Each extent is placed by its own ID.
     #[serde(rename = "x")]
     Extents(Vec<ExtentRef>),
-    /// Stored in many extents. These extents hold the manifest that lists them.
+    /// Stored in many extents, which a manifest lists. The extents in this variant hold the
+    /// manifest itself.
     #[serde(rename = "m")]
     Manifest(Vec<ExtentRef>),
 }
@@ -64,8 +65,8 @@ pub(crate) struct StoredObject {
     pub(crate) lock: ObjectLock,
     #[serde(rename = "s", default, skip_serializing_if = "ObjectSettings::is_default")]
     pub(crate) settings: ObjectSettings,
-    /// The write that stored the data. It is set only if the headers or settings have changed
-    /// since.
+    /// The write that stored the data. It is set only if the headers or settings have changed since
+    /// that write.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub(crate) data_write: Option<VersionOrder>,
     /// The storage class. Releases without storage classes drop this field, which resets it to

@@ -25,7 +25,8 @@ pub(crate) enum UploadState {
     /// The upload was aborted.
     #[serde(rename = "a")]
     Aborted,
-    /// The intended object is recorded. Any request that finds this state finishes the completion.
+    /// The upload's row describes the object that is to be created. Any request that finds this
+    /// state finishes the completion.
     #[serde(rename = "c")]
     Completing {
         #[serde(rename = "head")]

@@ -49,8 +49,8 @@ pub(in crate::catalog) struct VersionRow {
     pub(in crate::catalog) bucket: BucketId,
     #[serde(rename = "q")]
     pub(in crate::catalog) bucket_epoch: u64,
-    /// The write of the object record that this row is a copy of. For a tombstone, it is the write
-    /// that the deletion applied to.
+    /// The write that this row was copied from, as identified in the object record. For a
+    /// tombstone, it is the write to which the deletion applied.
     #[serde(rename = "s")]
     pub(in crate::catalog) source: VersionOrder,
     /// The version, or `None` if it was deleted.

@@ -75,8 +75,8 @@ impl Uploads<'_> {
             if row.conditional.values().all(|progress| *progress == AttemptProgress::Failed) {
                 return Ok(true);
             }
-            // The completing gateway marks the upload only after it creates the object, and may
-            // crash in between.
+            // A gateway marks the upload as completed only after it creates the object, and it may
+            // crash in between. The object record must therefore be checked too.
             let current = self.current_record(bucket, key).await?;
             if current.is_some_and(|record| record.upload == Some(upload)) {
                 return Ok(false);

@@ -2,29 +2,30 @@
 //!
 //! A completion has two steps. It first records the intended object in the upload's row. It then
 //! writes the object record and marks the upload as completed. The *base* is the write that was
-//! current under the key at the first step. A request *resumes* a completion if another request
-//! took the first step.
+//! current under the key at the first step. The record from the first step is the *intent*. A
+//! request *resumes* a completion if another request took the first step.
 //!
 //! # Failure cases
 //! - *The gateway crashes between the two steps.* The intent is durable, so a retried completion,
 //!   an abort or the collector finishes it.
 //! - *A completion is retried after a later write of the key.* The current object record differs
-//!   from the base, or has a later timestamp than the first step. The object counts as created and
-//!   overwritten, and the later write is retained.
-//! - *The tags or headers of the base have changed.* It still counts as the base, because object
-//!   records are identified by the write that stored their data.
+//!   from the base, or has a later timestamp than the first step. The retry treats the object as
+//!   created and then overwritten, and it retains the later write.
+//! - *The tags or headers of the base have changed.* The changed record still counts as the base,
+//!   because object records are identified by the write that stored their data.
 //! - *The bucket uses a sloppy quorum, and one replica is stale.* A resumed completion reads from a
-//!   majority of the replicas, without fallback nodes, to learn how far it got.
+//!   majority of the replicas, without fallback nodes, to learn which steps were finished.
 //! - *Two nodes finish one completion in a strong bucket.* The Paxos round that writes the object
 //!   record sees the current value. It replaces only the base, and detects an object that was
 //!   already created.
 //! - *Another write has replaced the base.* The original request replaces that write too, unless
-//!   the upload was marked in the meantime. A resuming request cannot determine whether the object
-//!   was created and overwritten. It creates no object and closes the upload, and this and all
-//!   later responses report an unknown outcome.
+//!   the upload was marked as completed in the meantime. A resuming request cannot determine
+//!   whether the object was created and overwritten. It closes the upload without creating an
+//!   object. Its response and all later responses report an unknown outcome.
 //! - *The object was created and deleted, and the tombstone was purged.* The key looks as if it had
 //!   never been written. A resuming request therefore writes with the start time of the first step.
-//!   The replicas fenced that time before they purged the tombstone, so they reject the write.
+//!   Before the replicas purged the tombstone, they stopped accepting writes that started so early.
+//!   They therefore reject this write.
 //! - *A newer write exists on only one replica.* Read repair spreads it to the others. Until then,
 //!   a resuming request creates no object.
 //! - *Another completion or an abort closes the upload during assembly.* The parts' extents are
@@ -55,7 +56,8 @@ use super::current_record::CurrentRecord;
 use super::handle::Uploads;
 use super::object_checksum::check_same_checksum;
 
-/// The maximum number of attempts to assemble the parts before their extents could be collected.
+/// The maximum number of attempts to assemble the parts. An attempt is repeated if it took so long
+/// that the parts' extents could have been garbage collected.
 const ASSEMBLY_ATTEMPTS_MAX: usize = 3;
 
 /// Whether this request started the completion or resumes it.
@@ -217,7 +219,8 @@ impl Uploads<'_> {
         request: &CompletionRequest,
     ) -> Result<UploadRow, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
-        // The minimum read grace period is several times this timeout.
+        // The minimum read grace period is several times this timeout, so the parts' extents still
+        // exist if an attempt finishes within the timeout.
         let timeout = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
             let read_at = clock.monotonic();
@@ -359,8 +362,8 @@ impl Uploads<'_> {
         };
         probe::crash_point("object created, upload not marked");
         let PendingCompletion { upload, properties, object, .. } = pending;
-        // Mark the upload before responding. Otherwise an in-flight retry could create the object
-        // again and overwrite later writes.
+        // Mark the upload as completed before responding. Otherwise an in-flight retry could create
+        // the object again and overwrite later writes.
         self.mark_completed(bucket, key, upload, properties, object, &receipt)
             .await
             .map_err(CatalogError::after_durable_step)?;

@@ -1,20 +1,20 @@
 //! Conditional completion of multipart uploads, which is available in strong buckets only.
 //!
 //! The condition is evaluated in the Paxos round that writes the object record. Unlike an
-//! unconditional completion, this one does not record the intended object first; a retry detects
-//! the object itself. The upload's row only records that an attempt is in progress, until the
-//! attempt creates the object or fails.
+//! unconditional completion, this one does not record the intended object first; instead, a retry
+//! checks whether the object already exists. The upload's row only records that an attempt is in
+//! progress, until the attempt creates the object or fails.
 //!
 //! # Failure cases
-//! - *A retry created the object, which was then deleted.* The upload was marked before any
-//!   response was sent, and it is read after the object record that the round expects. A deleted
-//!   object is therefore never recreated.
-//! - *The gateway crashes before it marks the upload, and the client uploads another part.*
-//!   Different parts form a different object, and the condition is evaluated as usual.
+//! - *A retry created the object, which was then deleted.* The retry marked the upload as completed
+//!   before it responded. Every attempt first reads the object record that its Paxos round expects,
+//!   and then reads the upload. A deleted object is therefore never recreated.
+//! - *The gateway crashes before it marks the upload as completed, and the client uploads another
+//!   part.* Different parts form a different object, and the condition is evaluated as usual.
 //! - *The upload is aborted during the round.* A completion registers its attempt before it reads
-//!   the upload for the last time. An abort marks the upload before it checks for attempts. Either
-//!   the completion sees the abort and creates nothing, or the abort sees the attempt and waits for
-//!   it.
+//!   the upload for the last time. An abort marks the upload as aborted before it checks for
+//!   attempts. Either the completion sees the abort and creates nothing, or the abort sees the
+//!   attempt and waits for it.
 //! - *The gateway crashes while its attempt is registered.* It is unknown whether the round will
 //!   commit. An abort reports an unknown outcome unless the object exists.
 
@@ -114,8 +114,8 @@ impl Uploads<'_> {
             ConditionalObject { upload, object: &object, condition: request.condition, started_at };
         let receipt = self.create_with_attempt(bucket, key, target, attempt).await?;
         probe::crash_point("object created conditionally, upload not marked");
-        // Mark the upload before responding. Otherwise an in-flight retry could create the object
-        // again.
+        // Mark the upload as completed before responding. Otherwise an in-flight retry could create
+        // the object again.
         self.mark_completed(bucket, key, upload, properties, object, &receipt)
             .await
             .map_err(CatalogError::after_durable_step)?;
@@ -182,8 +182,8 @@ impl Uploads<'_> {
         let deadline = self.catalog.retry_deadline();
         loop {
             // Read the object record before the upload. A request that creates the object marks the
-            // upload before it responds, so any later write produces a record that differs from
-            // this one.
+            // upload as completed before it responds. Any later write therefore produces an object
+            // record that differs from the one read here.
             let current = self.catalog.read_object_row(bucket, key).await?.row;
             let (upload_record, _) = self.read_upload(bucket, key, upload).await?;
             // The attempt was registered after all parts, and timestamped by a replica with a

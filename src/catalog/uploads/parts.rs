@@ -1,8 +1,8 @@
 //! Creation of multipart uploads and storage of their parts.
 //!
 //! An upload moves from open to completing to completed, or from open to aborted. A merge never
-//! moves the state backwards. A completion records its intent before it creates the object, so any
-//! request can finish an interrupted completion, and a retry gets the same response.
+//! moves the state backwards. A completion records its intent before it creates the object. Any
+//! request can therefore finish an interrupted completion, and a retry gets the same response.
 //!
 //! # Failure cases
 //! - *An abort races with a completion.* Each records its intent on a majority of the replicas and
@@ -11,9 +11,9 @@
 //! - *The completion is conditional.* The upload records that an attempt is in progress, and the
 //!   abort waits until the attempt succeeds or fails. If neither happens, for example after a
 //!   crash, the outcome is unknown.
-//! - *The bucket uses a sloppy quorum.* The two requests may miss each other. An abort may be
-//!   acknowledged on one side of a network partition while the object is created on the other. The
-//!   object is retained, because a completion takes precedence over an abort.
+//! - *The bucket uses a sloppy quorum.* An abort and a completion may miss each other's intent. An
+//!   abort may be acknowledged on one side of a network partition while the object is created on
+//!   the other. The object is retained, because a completion takes precedence over an abort.
 
 use bytes::Bytes;
 
@@ -100,8 +100,8 @@ impl Uploads<'_> {
         let context = self.catalog.coordinator.site();
         let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
-        // creation time. The time is checked against peers, because no version completed from the
-        // upload may appear older than the ID.
+        // creation time. The time is checked against the clocks of peers, because no version
+        // completed from the upload may appear older than the ID.
         let mut id = context.entropy.next_id();
         id[..6].copy_from_slice(&context.time_of_day().0.to_be_bytes()[2..]);
         let upload = UploadId::from_bytes(id);

@@ -1,6 +1,6 @@
 //! Encryption of key-value data at rest. Values are encrypted if the cluster is configured to
 //! encrypt all data. They are small, so each value is wrapped directly, in the same way as an
-//! object key.
+//! object's data key.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ use super::handle::KvStore;
 use super::kv_row::KvValue;
 
 /// Returns the associated data for a value's encryption. It never equals the associated data of an
-/// object key.
+/// object's data key.
 fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
     [&bucket.id.as_bytes()[..], b"\0value\0", key.as_bytes()].concat()
 }

@@ -2,8 +2,8 @@
 //! writes seen.
 //!
 //! # Invariants
-//! 1. A value is removed only by a write whose causal context covers the value's dot. A merge never
-//!    drops a concurrent value.
+//! 1. A value is removed only by a write whose causal context covers the value's *dot*, which is
+//!    the unique ID of the write that stored the value. A merge never drops a concurrent value.
 //! 2. The version vector is never pruned, so `Version::merge` and similar methods are not used
 //!    here.
 //! 3. A value's checksum is verified on decoding. A corrupt value makes the record unreadable on
@@ -47,14 +47,15 @@ static SIBLINGS_CREATED: LazyLock<IntCounter> = LazyLock::new(|| {
 ///
 /// The limit therefore applies separately to each node that assigns versions: a replica that has
 /// seen a node's latest write has also dropped the siblings that the node had dropped. Regardless
-/// of client behavior, a key has at most this limit times the number of replicas. Allowing partial
-/// resolutions above the limit would break that bound, because every network partition and every
-/// race could add siblings.
+/// of client behavior, the number of siblings is at most this limit times the number of replicas.
+/// Allowing partial resolutions above the limit would break that bound, because every network
+/// partition and every race could add siblings.
 ///
-/// Only nodes without any state for the key, such as a fallback node that replaces all replicas,
-/// can add more. Their contribution is unbounded, so a row of any size must be transferable
-/// ([`call_large`](crate::net::call_large)). A row is always sent in full, because the version
-/// vector of a partial row would cover writes whose successors are missing.
+/// Only nodes without any state for the key can add more siblings. An example is a fallback node
+/// that takes a write while all replicas are unreachable. Their contribution is unbounded, so a row
+/// of any size must be transferable ([`call_large`](crate::net::call_large)). A row is always sent
+/// in full, because the version vector of a partial row would cover writes whose successors are
+/// missing.
 pub(crate) const SIBLINGS_MAX: usize = 16;
 
 /// The maximum total size of a key's values, in bytes. It is enforced like [`SIBLINGS_MAX`].

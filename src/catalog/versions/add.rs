@@ -101,7 +101,8 @@ impl Catalog {
         if let Some(object) = &new.object
             && let Some(upload) = object.upload
             && (self.exists_as_noncurrent(bucket, key, object, before.as_ref()).await?
-                // A gateway marks the upload before it permanently deletes the upload's version.
+                // The version may have been created and then deleted. A gateway marks the upload as
+                // completed before it permanently deletes that version.
                 || self.is_marked_completed(bucket, key, upload, object).await?)
         {
             return Err(CatalogError::Superseded);
@@ -118,8 +119,8 @@ impl Catalog {
         pending.previous_order = version_state.name.order;
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);
-        // Use the local clock, not the time checked against peers. A single peer with a slow clock
-        // would make retention end too early.
+        // Use the local clock, not the time that was checked against the clocks of peers. A single
+        // peer with a slow clock would make retention end too early.
         let (rule, now) = (bucket.lock.unwrap_or_default(), self.coordinator.site().clock.wall());
         let successor = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let mut new = update(current, inline)?;

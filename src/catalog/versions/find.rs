@@ -24,7 +24,8 @@ use super::rows::version_row;
 /// The maximum number of lookups when the current version keeps being deleted concurrently.
 const LOOKUPS_MAX: usize = 16;
 
-/// The maximum assumed clock lead of a node that created an upload or stored one of its parts.
+/// The assumed limit on how far ahead a node's clock was when the node created an upload or stored
+/// one of its parts.
 pub(in crate::catalog) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns a lower bound on the time of any version completed from `upload`, derived from the

@@ -157,8 +157,8 @@ impl Catalog {
                 shown: ScanVisibility::All,
             };
             let object_rows = self.coordinator.scan(&query).await?;
-            // Restart the cursor. Rows read before these object records may lack versions that
-            // became noncurrent since.
+            // Restart the cursor. Version rows that were read before these object records may lack
+            // the versions that became noncurrent between the two reads.
             builder.rows = rows();
             builder.page.served.degraded |= object_rows.served.degraded;
             for entry in object_rows.entries {

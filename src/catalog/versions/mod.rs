@@ -22,10 +22,10 @@
 //! - *Two PUTs race.* Both store identical copies of the current version, and one of them swaps the
 //!   object record. The other PUT finds that the record has changed and retries with the new
 //!   record. Both PUTs become versions.
-//! - *A slow PUT stores a version that has since been deleted or changed.* A row records which
-//!   write of the object record it copies, and only a copy of a later write can replace it. A
-//!   deleted version leaves a tombstone. After tombstones are purged, writes that started earlier
-//!   are rejected.
+//! - *A slow PUT stores a version that has since been deleted or changed.* Each version row records
+//!   the write that it was copied from. Only a copy of a later write can replace the row. A deleted
+//!   version leaves a tombstone. After tombstones are purged, writes that started earlier are
+//!   rejected.
 //! - *The current version is deleted.* The deletion first writes a tombstone to the version's row.
 //!   The tombstone identifies the write of the object record that it applies to. The deletion then
 //!   points the object record to the newest remaining row. If the deletion is interrupted between

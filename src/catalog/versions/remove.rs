@@ -164,8 +164,8 @@ impl Catalog {
             return Ok(absent);
         };
         if let Some(upload) = stored.object.as_ref().and_then(|object| object.upload) {
-            // Mark the upload first, so that a retried completion cannot recreate the deleted
-            // version.
+            // Mark the upload as completed first, so that a retried completion cannot recreate the
+            // deleted version.
             self.mark_upload_completed(bucket, key, upload, &stored).await?;
         }
         self.write_version_tombstone(
@@ -209,8 +209,8 @@ impl Catalog {
     }
 
     /// Returns whether a version survived its tombstone. That happens if its tags or locks were
-    /// changed concurrently, because the tombstone applies only to the earlier write. A newer
-    /// version may also have moved it to its own row since.
+    /// changed concurrently, because the tombstone applies only to the earlier write. A newer write
+    /// may also have moved the surviving version to its own row in the meantime.
     async fn still_exists(
         &self,
         bucket: &BucketRecord,
