@@ -1,8 +1,8 @@
 //! Former names of exported items, so that programs written against earlier releases still compile.
 //!
-//! Each module here is glob-exported, hidden from the documentation, by the module that it is named
-//! after. Code in this repository uses the current names. When you rename an exported item, add its
-//! former name here.
+//! Each module here is named after the module that glob-exports it. These exports are hidden from
+//! the documentation. Code in this repository uses the current names. When you rename an exported
+//! item, add its former name here.
 
 pub(crate) mod root {
     pub use crate::{node_location as place, run_directory as folder, testbed as arena};

@@ -32,8 +32,8 @@ struct Node {
 pub struct Machines {
     /// The addresses and directories of each machine.
     pub places: Vec<NodeLocation>,
-    /// Number of machines, counted from the first, that initialize the cluster. The other machines
-    /// run as spares and are not members yet.
+    /// Number of initial members, which are the first machines in `places`. The other machines run
+    /// as spares and are not members yet.
     pub founders: usize,
     /// The configuration profile of all nodes.
     pub tuning: Tuning,

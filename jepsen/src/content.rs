@@ -39,7 +39,8 @@ pub const PART_BYTES: usize = 5 << 20;
 pub enum BodySizes {
     /// Up to 8 KiB, for values of the key-value API.
     Small,
-    /// Exactly one length for each storage path, for objects that are written once and retained.
+    /// Lengths for objects that are written once and retained. Each storage path gets exactly one
+    /// length.
     Kept,
     /// Lengths that cover each storage path: inline, attached and extents.
     Mixed,

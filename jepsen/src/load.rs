@@ -1,5 +1,5 @@
 //! The single-writer workload of the crash scenarios. Clients write unique bodies, read them back,
-//! list and delete.
+//! list the bucket and delete keys.
 //!
 //! Each client has its own keys and performs one operation at a time. The responses to that client
 //! therefore determine the possible values of each key.

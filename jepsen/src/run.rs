@@ -348,8 +348,8 @@ impl Runner<'_> {
     ) -> anyhow::Result<()> {
         let initial_counts = testbed.damage_found().await?;
         let mut rounds = vec![initial_counts];
-        // The first scrub round to finish started before this wait, so the first wait covers two
-        // rounds.
+        // A scrub round that is already in progress does not count as a full scrub, so the first
+        // wait covers two rounds.
         for scrubs in [2, 1] {
             if !testbed.await_scrubs(scrubs).await? {
                 context.violation("the nodes did not finish scrubbing in time".to_owned());

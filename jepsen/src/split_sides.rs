@@ -100,8 +100,9 @@ impl KeyWrites {
 pub enum ConflictPolicy {
     /// Only the last write of the losing side.
     Exact,
-    /// Also any write that its own side overwrote. An unreachable replica can return with such a
-    /// write after the record of the overwrite is gone.
+    /// The last write of the losing side, and any write that was overwritten by the side that made
+    /// it. An unreachable replica can rejoin with such a write after the record of the overwrite is
+    /// gone.
     Lenient,
 }
 
@@ -360,7 +361,8 @@ struct ConflictStats {
     both: usize,
     /// Number of keys for which the last write of each side is known.
     checked: usize,
-    /// Number of listed writes that their own side had overwritten.
+    /// Number of writes that are listed as lost although the side that made them had overwritten
+    /// them.
     replaced: usize,
 }
 

@@ -1,9 +1,9 @@
 //! Simulated disk: an in-memory directory that supports crashes, running out of space, and bit
 //! corruption.
 //!
-//! A crash preserves all synced bytes. Of each file's unsynced writes, it preserves none, all, a
-//! torn prefix, or a random subset of 512-byte sectors. Of the unsynced file creations, removals
-//! and renames, it preserves a prefix.
+//! A crash preserves all synced bytes. The unsynced writes of a file survive completely, not at
+//! all, as a torn prefix, or as a random subset of 512-byte sectors. Unsynced file creations,
+//! removals and renames survive in order, up to a random point.
 //!
 //! After a failed sync, the affected writes remain readable, as they do when a kernel marks the
 //! pages as clean. Later syncs do not persist those writes, and a crash loses them.

@@ -61,8 +61,8 @@ pub fn fnv1a(bytes: &[u8]) -> u64 {
 
 struct Stream {
     generator: StdRng,
-    /// The number of forks per label, so that two components with the same label generate different
-    /// IDs.
+    /// The number of forks per label. Each fork gets a different stream, so two components with the
+    /// same label generate different IDs.
     forks: BTreeMap<String, u64>,
 }
 

@@ -230,7 +230,8 @@ pub struct FaultMix {
 }
 
 impl FaultMix {
-    /// Selects a random subset of the `allowed` kinds and a random fault rate (swarm testing).
+    /// Selects a random fault rate and a random subset of the `allowed` kinds. This technique is
+    /// known as swarm testing.
     #[must_use]
     pub fn swarm(seed: Seed, allowed: &[&[Kind]]) -> Self {
         let allowed = allowed.concat();
@@ -319,8 +320,8 @@ pub trait FaultTarget: Send + Sync {
     fn relieve(&self, fault: Fault);
 }
 
-/// Executes a fault schedule and returns when every fault has ended. A link that two faults
-/// partitioned may remain partitioned.
+/// Executes a fault schedule and returns when every fault has ended. If two faults cut the same
+/// link, that link may still be cut afterwards.
 pub async fn run_schedule(world: &Arc<World>, plan: &[PlannedFault], target: &dyn FaultTarget) {
     let started = world.time().elapsed();
     let mut steps: Vec<(u64, bool, usize)> = Vec::new();
@@ -428,8 +429,8 @@ fn end(world: &World, fault: Fault, target: &dyn FaultTarget) {
     }
 }
 
-/// Heals the links between `nodes`, their clocks and their disks, and restarts those that are down.
-/// Other nodes remain partitioned.
+/// Heals the clocks and disks of `nodes` and the links between these nodes. Restarts any of these
+/// nodes that are down. Other nodes remain partitioned.
 pub fn heal(world: &World, nodes: &[NodeId], target: &dyn FaultTarget) {
     let network = world.network();
     for one in nodes {

@@ -1,5 +1,6 @@
 //! Counters for the disk and network operations of the simulation on this thread. A seed produces
-//! the same counts on every machine, so tests can assert on them, unlike on timings.
+//! the same counts on every machine, so tests can assert on the counts. Timings would differ
+//! between machines.
 
 use std::cell::Cell;
 

@@ -7,7 +7,7 @@
 //! 2. Time comes from Tokio's paused clock, which advances only when every task is waiting. An hour
 //!    of an idle cluster therefore takes milliseconds.
 //! 3. This crate does not use unbiased `select!`, hash map iteration order, or threads. Each of
-//!    them has been observed to break invariant 1.
+//!    these three has been observed to break invariant 1.
 //! 4. A simulated component only rejects or loses what its production counterpart may reject or
 //!    lose. It returns only the errors that `quorate::net::PeerError` documents.
 

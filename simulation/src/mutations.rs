@@ -1,5 +1,6 @@
-//! Mutation testing: maps each planted bug to the seeds or test that detects it. This shows which
-//! bugs a passing run rules out.
+//! Mutation testing: maps each planted bug to the seeds or test that detects it. A planted bug is a
+//! deliberate defect in production code that a test build can enable. The mapping shows which bugs
+//! a passing run rules out.
 
 use std::fmt::Write as _;
 use std::panic::AssertUnwindSafe;

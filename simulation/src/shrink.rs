@@ -7,9 +7,9 @@ use crate::scenario::Plan;
 
 /// Searches for a smaller plan for which `fails` returns `true`, and runs at most `budget` plans.
 ///
-/// Faults are removed first, by delta debugging (Zeller and Hildebrandt, 2002): halves of the
-/// schedule, then smaller and smaller ranges. Clients, keys and power failures are reduced
-/// afterwards.
+/// Faults are removed first, by delta debugging (Zeller and Hildebrandt, 2002). The search tries to
+/// remove each half of the schedule, and then smaller and smaller ranges. Clients, keys and power
+/// failures are reduced afterwards.
 pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut shrinker = Shrinker { remaining: budget, fails };
     let mut best = plan.clone();

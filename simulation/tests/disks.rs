@@ -1,6 +1,6 @@
-//! Tests for nodes with multiple disks. Each disk is recognized after a restart or reported as
-//! missing, a disk failure does not affect other disks, and a power failure while a disk is being
-//! drained loses no data.
+//! Tests for nodes with multiple disks. After a restart, each disk is either recognized or reported
+//! as missing. A disk failure does not affect other disks. No data is lost if power fails while a
+//! disk is being drained.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 

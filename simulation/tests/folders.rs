@@ -1,5 +1,5 @@
-//! Tests that a data directory that was rolled back is detected, regardless of how often a
-//! supervisor restarts the node.
+//! Tests that a node detects a rollback of its data directory, regardless of how often a supervisor
+//! restarts the node.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 

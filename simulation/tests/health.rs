@@ -27,8 +27,8 @@ const BUCKET: &str = "health";
 const SMALL_OBJECTS: usize = 160;
 const LARGE_OBJECTS: usize = 8;
 
-/// The health codes about quorums. They are critical even if only writes, or reads of nonexistent
-/// keys, would fail.
+/// The health codes about quorums. They are critical even if the only requests that would fail are
+/// writes or reads of nonexistent keys.
 const QUORUM_CODES: [&str; 2] = ["PARTITION_UNAVAILABLE", "NO_STRONG_QUORUM"];
 
 /// The configuration of a cluster and its bucket.

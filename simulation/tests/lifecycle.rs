@@ -38,7 +38,7 @@ const DAY: Duration = Duration::from_secs(3_200);
 const FIRST_SCAN_SECONDS: u64 = 200;
 const HOUR_MILLIS: i64 = 3_600_000;
 
-/// The number of objects, which is enough for every node to be responsible for some.
+/// The number of objects, which is enough for every node to be responsible for at least one object.
 const KEYS: usize = 60;
 
 /// A freshly started cluster with a strong bucket.
@@ -277,8 +277,9 @@ fn version_keeps_parts_uploaded_through_a_previously_skewed_node() {
         let completed =
             correct.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
         harness.put("k", NewObject::default()).await;
-        // Replicas advance their fence with a lag of one hour. After this wait, all timestamps are
-        // below the fence and unreferenced extents have been freed.
+        // A replica rejects writes with a timestamp below its fence, which trails the clock by one
+        // hour. After this wait, all timestamps are below the fence and unreferenced extents have
+        // been freed.
         harness.sleep_until(Duration::from_secs(5 * 3_600)).await;
 
         let first = correct.get_object(bucket, &key("k"), completed.head.version).await.unwrap();
@@ -416,7 +417,8 @@ fn noncurrent_version_keeps_data_rewritten_by_a_late_transition() {
         }
         harness.put("large", NewObject::default()).await;
 
-        // The fence advances with a lag of one hour, and unreferenced extents are freed after that.
+        // Unreferenced extents are freed only after the fence has passed them, and the fence trails
+        // the clock by one hour.
         harness.sleep_until(Duration::from_secs(9 * 3_600)).await;
         assert_eq!(harness.read_large(version).await.class, StorageClass::GlacierIr);
     });

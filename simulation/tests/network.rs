@@ -492,8 +492,8 @@ fn a_crash_of_the_peer_ends_a_transfer_with_loss() {
 fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
     simulate(async {
         let pair = Pair::new();
-        // The echoes are never read, so the handler stops reading after both windows fill in each
-        // direction.
+        // The echoes are never read, so the sender's and the receiver's windows fill up in each
+        // direction. The handler then stops reading.
         let BulkStream { mut sender, receiver } = pair.open().await;
         let mut sent = 0;
         let flood = async {

@@ -1,5 +1,5 @@
-//! Tests a cluster that shrinks below the width of its erasure code while a client overwrites and
-//! deletes objects and nodes crash.
+//! Tests a cluster that shrinks below the width of its erasure code. Meanwhile, nodes crash and a
+//! client overwrites and deletes objects.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
@@ -157,8 +157,8 @@ async fn shrink_under_load(seed: u64) {
     topology.stage(&StageRequest { wishes: changes.into() }).await.unwrap();
     topology.commit(DangerPolicy::Refused).await.unwrap();
 
-    // Each object is written at most once here, so that a later write cannot hide a re-encoding
-    // that undid an earlier write.
+    // Each object is written at most once here. If a re-encoding undid a write, a second write
+    // would hide that bug.
     for (level, number) in objects().filter(|(_, number)| number % 3 != 0) {
         harness.sleep(400).await;
         harness.write(level, number, (number % 3 == 1).then(|| content(number, 1))).await;

@@ -39,7 +39,7 @@ const PARTITIONS: u32 = 16;
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
 /// A body that makes a node raise its own fence during the upload, as a node does before it resumes
-/// voting.
+/// voting. The fence is the timestamp below which the node rejects writes.
 struct FencingBody {
     body: ReadyBody,
     fencing_node: Arc<Node>,
@@ -639,8 +639,9 @@ fn restored_old_disk_resurrects_nothing() {
     .unwrap();
 }
 
-/// Regression test from the `graves` scenario. The replica adopted a purge that was based on the
-/// content of its previous disk, and then sent deleted rows back to its peers.
+/// Regression test from the `graves` scenario. A replica adopted a tombstone purge that had been
+/// decided from the content of the replica's previous disk. The replica then sent deleted rows back
+/// to its peers.
 #[test]
 fn old_disk_restored_during_a_repair_round_resurrects_nothing() {
     simulate(async {
@@ -1102,7 +1103,7 @@ fn repair_detects_a_wrong_leaf_sum() {
     simulate(async {
         let harness = TestCluster::start(28, 3, Level::Strict, RepairSettings::default()).await;
         harness.wait_until_in_sync(60).await;
-        // Waits for the leaf recount that follows each start.
+        // Waits until the Merkle leaves have been recomputed, which happens after each start.
         harness.sleep(10).await;
         let leaf = leaf_key(TableId::Objects, 3, Partition(0), Leaf::new(7).unwrap());
         let mut batch = Batch::new();

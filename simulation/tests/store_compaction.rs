@@ -138,8 +138,8 @@ async fn forget(log: &SegmentLog, meta: &MemMeta, number: u8) -> Result<(), Stor
     rows_of(meta).commit(forgetting(log, number)).await
 }
 
-/// Returns limits with a low dead-space threshold, because the test extents are small and their
-/// seals are estimated to be equally large.
+/// Returns limits with a low dead-space threshold. The test extents are small, so the estimated
+/// size of a seal record is as large as the extent itself.
 fn limits() -> CompactionLimits {
     CompactionLimits { dead_percent_min: 15, ..CompactionLimits::default() }
 }
@@ -1084,8 +1084,8 @@ async fn chunks_of_an_abandoned_extent_are_freed() {
 async fn full_disk_during_compaction_loses_nothing() {
     for free_bytes in (0..9000).step_by(61) {
         let (disk, meta, log, expected) = with_forgotten(&[1, 2, 5, 6, 8]).await;
-        // Compaction reserves 1 MiB of free space, so the disk overstates its free space to make
-        // compaction start.
+        // Compaction starts only if it can reserve 1 MiB of free space. The disk therefore reports
+        // more free space than it has.
         let space = DiskSpace { free: 1 << 40, total: 1 << 40 };
         let liar = LyingDisk { disk: disk.clone(), space };
         drop(log);
@@ -1229,8 +1229,7 @@ async fn space_is_reclaimed_after_all_writers_exhaust_their_limits() {
 async fn compaction_reserves_space_for_a_metadata_flush() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
     meta.set_working_room(8 << 20);
-    // A node sizes its write buffers so that they fit into an eighth of the disk that stores its
-    // tables.
+    // A node limits its write buffers to an eighth of the disk that stores the metadata tables.
     disk.open("filler", Create::IfMissing).unwrap().write_at(0, &[&vec![0; 64 << 20]]).unwrap();
     disk.set_capacity(bytes_on(&disk) + (3 << 20));
 

@@ -93,8 +93,8 @@ async fn append(log: &SegmentLog, number: u8, index: u32) {
     drop(log.append(extent(number), 0, index, crc, bytes).await);
 }
 
-/// Runs small writes, interleaved streams, segment rollovers, a checkpoint, an abandoned extent and
-/// an unsealed extent.
+/// Runs a workload with small writes, interleaved streams, segment rollovers and a checkpoint. The
+/// workload also abandons one extent and leaves another unsealed.
 async fn scenario(log: &SegmentLog) -> Outcomes {
     let mut outcomes = Vec::new();
     put_extent(log, 1, 3, &mut outcomes).await;

@@ -97,7 +97,8 @@ impl<'a> Call<'a> {
         self.ends() < other.begins()
     }
 
-    /// Returns the consistency level that was served, or otherwise the requested level.
+    /// Returns the consistency level that the response reports, or the requested level if the
+    /// response reports none.
     #[must_use]
     pub fn level(&self) -> Option<&'a str> {
         self.end.and_then(|end| end.mode.as_deref()).or(self.begin.mode.as_deref())

@@ -6,7 +6,8 @@ use super::call::{Call, calls};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// Checks that each read returned the complete body of the write that it identifies.
+/// Checks that each read returned the complete body of one write. The body itself identifies that
+/// write.
 ///
 /// # Errors
 /// Returns an error if the history is malformed.

@@ -2,7 +2,8 @@
 //! return the same write, and no acknowledged write may be newer than that write.
 //!
 //! HLC timestamps order the writes. If the history has no timestamps, write A is definitely newer
-//! than write B only if A was invoked more than the maximum clock skew after B completed.
+//! than write B only if A was invoked after B completed, and the gap exceeds the maximum clock
+//! skew.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The per-key linearizability checker (Herlihy and Wing, 1990). It searches for a total order of
-//! the calls that respects real-time order and in which each call observes the result of the
+//! the calls that respects real-time order. In that order, each call must observe the result of the
 //! previous calls. The level `strong` guarantees linearizability, but `strict` does not.
 
 use super::call::{Call, by_key};
@@ -12,7 +12,8 @@ use crate::history::Entry;
 /// Maximum number of search states per key. Each state uses about 30 bytes.
 const STATES_MAX: usize = 4_000_000;
 
-/// Maximum number of states for each search that minimizes a witness.
+/// Maximum number of states that one search may visit while a counterexample (witness) is
+/// minimized.
 const WITNESS_STATES_MAX: usize = 100_000;
 
 /// Checks that each key is a linearizable register.

@@ -1,5 +1,5 @@
 //! The listing checker. A listing must contain each key that was acknowledged before the listing
-//! began, exactly once and in sorted order, and no key that cannot exist.
+//! began, exactly once and in sorted order. It must not contain a key that cannot exist.
 
 use std::collections::BTreeMap;
 

@@ -49,7 +49,8 @@ pub struct Violation {
     pub key: Option<String>,
     /// A human-readable description.
     pub what: String,
-    /// The smallest set of entries found that demonstrates the violation, in history order.
+    /// The entries that demonstrate the violation, in history order. The checker stores the
+    /// smallest such set that it found.
     pub witness: Vec<Entry>,
 }
 

@@ -66,12 +66,12 @@ pub fn faults(entries: &[Entry]) -> Vec<FaultInterval> {
     found
 }
 
-/// Fragments of the error that a replica returns if its voter configuration is newer than that of
-/// the request. The first is from current binaries and the second from older binaries.
+/// Substrings of the error that a replica returns if a request uses an outdated voter
+/// configuration. Current binaries send the first substring, and older binaries send the second.
 ///
-/// A node that lost its data directory creates a new voter configuration to regain its vote, some
-/// time after it restarts. A write in flight at that moment may have reached only this node, so its
-/// outcome is indeterminate.
+/// A node that lost its data directory also loses its vote. Some time after the restart, the node
+/// creates a new voter configuration to regain that vote. A write in flight at that moment may have
+/// reached only this node, so its outcome is indeterminate.
 const VOTER_CONFIG_CHANGED: [&str; 2] =
     ["votes in a newer voter configuration", "votes in a later electorate"];
 

@@ -142,9 +142,9 @@ pub struct RegisterHistory<'a> {
     pub reads: Vec<Access<'a>>,
     /// Writes that definitely failed.
     pub denied: Vec<Access<'a>>,
-    /// The writes of each value, in invocation order. Each element holds a write's invocation
-    /// index, and the position of the last write to complete among that write and the writes
-    /// invoked before it.
+    /// The writes of each value, in invocation order. Each element holds a write's invocation index
+    /// and a position in `writes`. The position identifies the write that completed last among the
+    /// elements up to and including this one.
     sources: BTreeMap<Content, Vec<(u64, usize)>>,
 }
 

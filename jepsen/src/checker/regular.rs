@@ -2,8 +2,8 @@
 //! acknowledged writes.
 //!
 //! The model is Lamport's *regular* register ("On Interprocess Communication", 1986) with multiple
-//! writers. A read may return a concurrent write, an indeterminate write, or any write that was not
-//! definitely overwritten by an acknowledged write before the read began.
+//! writers. A read may return a concurrent write, an indeterminate write, or any other write,
+//! unless an acknowledged write definitely overwrote that write before the read began.
 //!
 //! This model is weaker than linearizability. While a write is in flight, one read may observe it
 //! and a later read may not, because a read responds before it has repaired a majority. The checker
@@ -116,9 +116,9 @@ impl<'a> KeyChecker<'a> {
     }
 }
 
-/// An index of writes by the history line at which each write became known, through its
-/// acknowledgement or through a read. It finds the most recently invoked write that is known at a
-/// given line.
+/// An index of writes by the history line at which each write became known. A write becomes known
+/// when it is acknowledged or when a read returns it. The index finds the most recently invoked
+/// write that is known at a given line.
 struct KnownWrites<'w, 'a> {
     /// One tuple per write, sorted by the line at which the write became known. A tuple holds that
     /// line, the latest invocation among all writes known by then, and the write with that

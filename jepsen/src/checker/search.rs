@@ -10,12 +10,12 @@
 //!
 //! Five pruning rules shorten the search without losing any solution:
 //! 1. A read-only operation is chosen as soon as possible, and no alternative is tried.
-//! 2. The same applies to a write of an unobserved value if no remaining operation observes the
-//!    current value.
+//! 2. A write of a value that is never observed is also chosen as soon as possible, provided that
+//!    no remaining operation observes the current value.
 //! 3. A value is not overwritten while a remaining operation must observe it and no remaining
 //!    operation can write it again.
-//! 4. An indeterminate write is chosen only directly before an operation that observes it, or that
-//!    observes a change from the previous value.
+//! 4. An indeterminate write is chosen only if the next operation observes the written value, or
+//!    observes that the previous value has changed.
 //! 5. Equivalent indeterminate writes are chosen in invocation order. All values that no operation
 //!    refers to are equivalent.
 
@@ -289,7 +289,8 @@ impl<'a> Search<'a> {
         self.visited.insert(state).then_some(after)
     }
 
-    /// Returns whether choosing this operation as soon as it is legal loses no solution.
+    /// Returns whether the search can choose this operation as soon as it is legal, without losing
+    /// a solution.
     fn is_forced(&self, operation: usize) -> bool {
         match self.operations[operation].action {
             Action::Read(_) | Action::Unlike(_) => true,
@@ -304,8 +305,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns whether `operation` would overwrite a value that another operation must observe and
-    /// that cannot be written again.
+    /// Returns whether `operation` would overwrite a value that is still needed. A value is needed
+    /// if another operation must observe it and no operation can write it again.
     fn overwrites_needed_value(&self, operation: usize, after: Content) -> bool {
         let current = self.remaining.get(&self.content).copied().unwrap_or_default();
         let observes_current = self.operations[operation].is_certain()

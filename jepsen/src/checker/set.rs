@@ -4,7 +4,7 @@
 //! An element is *known* once its `add` is acknowledged or a read first returns it. The checker
 //! classifies elements as follows:
 //! - *Lost*: the last read that began after the element became known does not contain it.
-//! - *Stale*: an earlier read that began after the acknowledgement does not contain it.
+//! - *Stale*: a read other than the last one began after the acknowledgement but omits the element.
 //! - *Inversion*: a read omits a known element before the acknowledgement. `strict` allows this,
 //!   but `strong` does not.
 //! - *Recovered*: the `add` was never acknowledged, but the element is present.
@@ -47,7 +47,7 @@ struct Counts {
     recovered: usize,
     never_read: usize,
     unexpected: usize,
-    /// Nanoseconds from when an element became known until every later read contained it.
+    /// For each element, the nanoseconds between becoming known and appearing in every later read.
     stable_after: Vec<u64>,
     /// Nanoseconds from when a lost element became known until the last read that contained it.
     lost_after: Vec<u64>,

@@ -2,10 +2,11 @@
 //! an acknowledged value is removed only by a write whose context covers it, and a replaced value
 //! never reappears.
 //!
-//! A context covers the values of the read that returned it, or the value of the write that
-//! returned it. A delete without a context reads first, so it may cover any write invoked before
-//! the delete completed, but it is not guaranteed to cover any. An indeterminate write counts as
-//! having replaced the values in its context only if its own value appears or was itself replaced.
+//! The causal context from a read covers the values that were read. The context from a write covers
+//! the written value. A delete without a context reads the key first. Such a delete may cover any
+//! write that was invoked before the delete completed, but it may also cover none. An indeterminate
+//! write counts as having replaced the values in its context only if there is evidence that it took
+//! effect: its own value appears in a read or was itself replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -40,7 +40,8 @@ impl Workload {
         let has_function = |f: &str| entries.iter().any(|entry| entry.f == f);
         match (adds, has_array_reads) {
             (false, _) if has_function("versions") => Self::Versions,
-            // Single-value keys also have contexts, but the siblings workload never uses cas.
+            // Contexts do not identify the siblings workload, because single-value keys also have
+            // them. A `cas` rules that workload out.
             (false, _) if has_function("cas") => Self::Register,
             (true, true) => Self::Set,
             (true, false) => Self::Counter,
@@ -98,7 +99,7 @@ pub struct Requirements {
     pub promise: Guarantee,
     /// The maximum clock skew between nodes.
     pub skew: Duration,
-    /// The time after the last fault from which every request must be served.
+    /// The recovery time after the last fault. Every later request must be served.
     pub progress_within: Duration,
     /// The maximum number of siblings in one read.
     pub siblings_max: usize,

@@ -1,10 +1,10 @@
 //! The object versioning checker. A version must exist until it is deleted by its ID, listings must
 //! be ordered newest first, and a read must return the newest version.
 //!
-//! The checker verifies the final `versions` listings of each key and the reads between them. It
-//! also verifies every read against the operations that were acknowledged before the read began. A
-//! `write`, or a `delete` that creates a marker, returns the ID of the new version. An
-//! indeterminate operation returns no ID, so each one can explain one unknown version.
+//! The checker verifies the final `versions` listings of each key and the reads between those
+//! listings. It also verifies every read against the operations that were acknowledged before the
+//! read began. A `write`, or a `delete` that creates a marker, returns the ID of the new version.
+//! An indeterminate operation returns no ID, so each one can explain one unknown version.
 
 use std::collections::{BTreeMap, BTreeSet};
 

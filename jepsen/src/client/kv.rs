@@ -18,8 +18,8 @@ pub use crate::aliases::client_kv::*;
 /// The request and response header that carries a causal context.
 const CONTEXT: &str = "x-quorate-context";
 
-/// Error text of a write to a strong key that repeatedly lost races with other writes. The
-/// precondition was not evaluated, and nothing was changed.
+/// Error text that the store returns if a write to a strong key repeatedly loses races with other
+/// writes. The precondition was not evaluated, and nothing was changed.
 const LOST_RACE_MESSAGE: &str = "always ahead";
 
 /// The result of a read.

@@ -15,7 +15,7 @@ const LEVEL: &str = "x-quorate-level";
 /// The header that carries a version ID.
 pub(super) const VERSION: &str = "x-amz-version-id";
 
-/// Maximum number of pages in one listing. No test produces this many.
+/// Maximum number of pages in one listing. No test produces this many pages.
 pub(super) const PAGES_MAX: usize = 1_000;
 
 /// An object that was read.

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use crate::history::{Entry, Kind, NEMESIS};
 
-/// The allocator of process numbers. It assigns a new number to each named process and after each
-/// indeterminate operation.
+/// The allocator of process numbers. Each named process gets a number, and a process gets a new
+/// number after each indeterminate operation.
 #[derive(Debug)]
 struct ProcessNumbers {
     current: BTreeMap<String, u64>,

@@ -1,10 +1,10 @@
 //! Export to the log format of Jepsen's `etcd` test, which Porcupine's own tests read. The format
 //! describes one register, so each key has its own file.
 //!
-//! The format supports only numbers and has no delete. The value 0 represents an absent key: the
-//! first two lines write 0, and so does a delete. Failed reads and definitely failed writes are
-//! omitted, except for a `cas` whose precondition was not met. An indeterminate write has no
-//! completion line, so Porcupine lets it complete at any time.
+//! The format supports only numbers and has no delete. The value 0 therefore represents an absent
+//! key. The first two lines of a log write 0, and a delete is exported as a write of 0. Failed
+//! reads and definitely failed writes are omitted, except for a `cas` whose precondition was not
+//! met. An indeterminate write has no completion line, so Porcupine lets it complete at any time.
 
 use std::collections::BTreeMap;
 

@@ -7,8 +7,8 @@
 //! steady-state periods between changes.
 //!
 //! # Invariants
-//! 1. Clients send requests only to remaining members, as they would behind a load balancer. A node
-//!    receives no requests just before it is killed.
+//! 1. Clients send requests only to members that are staying in the cluster, as they would behind a
+//!    load balancer. Clients stop using a node just before it is killed.
 //! 2. Writes at `eventual` pause before a member is killed, because a write acknowledged by one
 //!    node may be lost with that node.
 

@@ -18,7 +18,7 @@ use crate::operator::Operator;
 use crate::testbed::{PacketStats, Testbed, between};
 use crate::workload::WorkloadContext;
 
-/// The numbers of active faults that keep a node down or paused.
+/// Counts of the active faults that keep a node down or paused.
 #[derive(Clone, Copy, Default)]
 struct NodeFaults {
     down: u32,
@@ -157,7 +157,8 @@ impl<'a> Nemesis<'a> {
             Fault::Links { links, quality, .. } => {
                 self.testbed.switch().set_quality(links, *quality)
             }
-            // The toggle steps and the operator perform these faults.
+            // Nothing happens here, because `Toggle` steps perform a flap and the operator performs
+            // a membership change.
             Fault::Flap { .. } | Fault::Members { .. } => {}
             Fault::Kill { nodes } => effect.count = self.kill(nodes)?,
             Fault::Pause { nodes } => nodes.iter().try_for_each(|node| self.pause(*node))?,

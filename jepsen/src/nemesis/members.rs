@@ -19,14 +19,15 @@ const MEMBERS_MIN: usize = 3;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// No attempt starts within this time of the fault's end, because a request needs time to complete.
+/// The time before the end of the fault in which no new attempt starts, because a request needs
+/// time to complete.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(2);
 
 /// Maximum time in milliseconds that a plan runs before it is cancelled.
 const CANCELLED_WITHIN_MS: u64 = 3_000;
 
-/// The plan warnings for a node that is removed while it is down, from current and from older
-/// binaries. The node name precedes the text.
+/// The warning that a layout plan shows if it removes a node that is down, as worded by current and
+/// by older binaries. The node name precedes the text.
 const ABANDONED_WARNINGS: [&str; 2] =
     [" is down; the plan will not wait for it", " is down: what it alone had is lost"];
 
@@ -116,8 +117,9 @@ impl MembershipChange {
         Ok(())
     }
 
-    /// Rejects a plan that would abandon a node that another fault has taken down temporarily. For
-    /// `Kind::Lose`, also rejects the plan until the lost node is detected as down.
+    /// Rejects a plan that would abandon a node while that node is only temporarily down because of
+    /// another fault. For `Kind::Lose`, also rejects the plan until the lost node is detected as
+    /// down.
     fn check(&self, plan: &PlanReport) -> Result<(), String> {
         let abandoned = plan
             .warnings
@@ -187,8 +189,9 @@ impl Nemesis<'_> {
         Ok(Some(result))
     }
 
-    /// Records the operator's result and directs clients to all members. Leaving members receive
-    /// requests until the next call, which tests that a removed node rejects them.
+    /// Records the operator's result and directs clients to all members. Leaving members keep
+    /// receiving requests until the next call of this method. This tests that a removed node
+    /// rejects requests.
     pub(super) fn record_operator_result(
         &mut self,
         result: ChangeResult,

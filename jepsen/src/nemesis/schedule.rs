@@ -28,12 +28,13 @@ pub struct Schedule {
 /// Delay before the first fault.
 const INITIAL_DELAY: Duration = Duration::from_secs(2);
 
-/// Minimum number of initial members. Destructive faults target one of them, because only members
-/// store data.
+/// Minimum number of initial members. Destructive faults target one of these members, because only
+/// members store data.
 const INITIAL_MEMBERS_MIN: usize = 3;
 
-/// Duration of a fault and of the pause between two faults in a lane. Each pair holds the minimum
-/// and the maximum random addition, in milliseconds.
+/// Duration of a fault and of the pause between two faults in a lane, which is a sequence of faults
+/// that do not overlap. Each pair holds the minimum and the maximum random addition, in
+/// milliseconds.
 const FAULT_MS: (u64, u64) = (4_000, 6_000);
 const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 

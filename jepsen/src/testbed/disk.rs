@@ -14,8 +14,8 @@ use super::kernel::shut_down_ext4;
 /// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 
-/// Name of a file that is written without a sync just before a power failure. The failure must lose
-/// this file.
+/// Name of a file that is written without a sync just before a power failure. The file must be gone
+/// after the power failure.
 const UNSYNCED: &str = "unsynced";
 
 /// Name of the file that tests whether the disk accepts writes.

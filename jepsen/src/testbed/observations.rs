@@ -21,7 +21,8 @@ const CORRUPTION_METRICS: [&str; 3] = [
 
 impl Testbed {
     /// Returns the measured clock offsets of `node` in milliseconds. The result includes the
-    /// measurements by its peers and its own measurements of the peers, negated.
+    /// offsets that its peers measured. It also includes the offsets that `node` measured for its
+    /// peers, with the sign reversed.
     pub async fn clock_readings(&self, node: usize) -> Vec<i64> {
         let locations = self.cluster.places();
         let queries = (1..).zip(&locations).map(|(number, location)| async move {

@@ -1,8 +1,9 @@
 //! The sandbox: private process, mount and network namespaces for the runner.
 //!
 //! # Invariants
-//! 1. The kernel cleans up however the runner exits. When the first process in the namespaces
-//!    exits, the kernel kills the other processes and removes the mounts, devices and networks.
+//! 1. The kernel cleans up regardless of how the runner exits. When the first process in the
+//!    namespaces exits, the kernel kills the other processes and removes the mounts, devices and
+//!    networks.
 //! 2. The sandbox changes no interface, mount, rule or name outside its namespaces.
 
 use std::os::unix::process::CommandExt;

@@ -1,6 +1,6 @@
 //! The creators workload. All clients race to create the same new key through different nodes, and
-//! at most one may win. Keys are never deleted, so two winners, or a loser without a winner,
-//! violate linearizability.
+//! at most one may win. Keys are never deleted. A key therefore violates linearizability if it has
+//! two winners, or if it has a loser but no winner.
 
 use quorate::env::Clock;
 

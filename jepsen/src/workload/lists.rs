@@ -28,7 +28,7 @@ pub(super) async fn step(worker: &mut Worker, node: usize) {
     }
 }
 
-/// Lists the whole bucket through `node` and reads this node's share of the objects.
+/// Lists the whole bucket through `node` and reads a share of the objects through that node.
 pub(super) async fn read_all(worker: &mut Worker, node: usize) {
     let at = Target { node, bucket: worker.bucket(), key: "" };
     let keys = worker.list(at).await.unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The multipart workload. Clients upload a few keys in parts, and then complete the upload once or
-//! twice, or abort it. Some writes are plain PUTs.
+//! The multipart workload. Clients upload objects in parts under a few keys. Each upload is then
+//! completed once, completed twice, or aborted. Some writes are plain PUTs.
 
 use super::worker::{Completion, Target, Worker};
 use crate::content::{BodySizes, PART_BYTES};

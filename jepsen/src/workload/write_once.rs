@@ -1,5 +1,6 @@
 //! Write-once objects. They are written before and during the faults, and read through every node
-//! at the end. They reveal lost or corrupt data that overwrites would hide on other keys.
+//! at the end. They reveal data loss and corruption. On other keys, a later overwrite would hide
+//! the damage.
 
 use std::sync::Arc;
 

@@ -88,7 +88,8 @@ fn histories_of_single_replicas_converge() {
     }
 }
 
-/// Picks a key and returns it with the lines of its final reads and the value that they returned.
+/// Picks a key. Returns the key, the history lines of its final reads, and the value that those
+/// reads returned.
 fn finals(entries: &[Entry], rng: &mut Rng) -> Option<(Option<String>, Vec<u64>, Value)> {
     let mark = entries.iter().find(|entry| entry.f == FINAL_READS)?.index;
     let calls = calls(entries).unwrap();
@@ -119,7 +120,7 @@ fn overwritten(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     Some(lines.iter().fold(entries.to_vec(), changed))
 }
 
-/// Makes one node return a different acknowledged write from the other nodes.
+/// Makes one node disagree with the other nodes by returning a different acknowledged write.
 fn diverged(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let (key, lines, seen) = finals(entries, rng)?;
     let calls = calls(entries).unwrap();

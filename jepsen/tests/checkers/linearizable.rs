@@ -162,7 +162,8 @@ fn random_operations(rng: &mut Rng) -> Vec<Operation> {
         for operation in &mut operations {
             operation.begins = line;
             line += 2 + 2 * rng.below(6) as u64;
-            // Completions are odd and invocations are even, so they never share a line.
+            // Completions have odd line numbers and invocations have even ones, so they never share
+            // a line.
             let ends = operation.begins + 1 + 2 * rng.below(12) as u64;
             operation.ends = if operation.is_certain() { ends } else { u64::MAX };
         }

@@ -37,7 +37,7 @@ pub(crate) enum Load {
     Register,
     /// Writes, reads, deletes and compare-and-swaps.
     Cas,
-    /// Values with contexts.
+    /// Key-value operations with causal contexts.
     Siblings,
     /// Additions to a set.
     Set,
@@ -384,7 +384,7 @@ impl World {
         }
     }
 
-    /// Returns a context to a write whose value has no siblings.
+    /// Gives the client a causal context for its write if the written value has no siblings.
     fn issue_context(&mut self, call: usize, row: &Row) {
         let running = &mut self.calls[call];
         if running.planned == PlannedOutcome::Acknowledged

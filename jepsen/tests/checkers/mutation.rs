@@ -107,7 +107,7 @@ pub(crate) fn visible_failed_write(entries: &[Entry], rng: &mut Rng) -> Option<V
     Some(with_value_at(entries, line, value))
 }
 
-/// Makes a read return an older write than an earlier read returned.
+/// Makes a read return a write that is older than the result of an earlier read.
 pub(crate) fn inversion(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let reads = reads(&calls);
@@ -128,7 +128,7 @@ pub(crate) fn inversion(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> 
     Some(with_value_at(entries, line, value))
 }
 
-/// Makes a successful cas expect a value that was already overwritten.
+/// Makes a successful compare-and-swap expect a value that was already overwritten.
 pub(crate) fn impossible_cas(entries: &[Entry], rng: &mut Rng) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut candidates = Vec::new();

@@ -149,8 +149,8 @@ impl<'a> CallIndex<'a> {
         Self { calls, finals }
     }
 
-    /// Returns each value with the acknowledged write that covered it through the context of a
-    /// read.
+    /// Returns each replaced value with the acknowledged write that replaced it. That write used
+    /// the causal context of a read that returned the value.
     fn covered(&self) -> Vec<(u64, Call<'a>)> {
         let mut covered = Vec::new();
         for write in self.calls.iter().filter(|call| call.is_ok()) {

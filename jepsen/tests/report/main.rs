@@ -20,9 +20,9 @@ fn report(title: &str, entries: &[Entry]) -> Report {
     Report::of(title, entries, verdicts).unwrap()
 }
 
-/// Returns a history with a short network partition, in which one side serves a call, the other
-/// side fails a call, and one call is indeterminate. A fault without effect and a stale read
-/// follow.
+/// Returns a history with a short network partition. During the partition, one side serves a call,
+/// the other side fails a call, and one call is indeterminate. After the partition, the history has
+/// a fault without effect and a stale read.
 fn partition_history() -> Vec<Entry> {
     let text = r#"
         1 write k 1 node=1

@@ -14,8 +14,9 @@ use crate::mounts::SimMounts;
 /// The path of the data directory on every machine.
 const DATA_DIRECTORY: &str = "/data";
 
-/// The number of additional disks that faults can affect. If a machine has no more additional disks
-/// than this, it also stores blobs in its data directory, so that one healthy disk always remains.
+/// The number of additional disks that faults can affect. If faults can affect all additional disks
+/// of a machine, the machine also stores blobs in its data directory. One healthy disk therefore
+/// always remains.
 const FAULTY_DISKS_MAX: u8 = 2;
 
 fn mount_path(fault: Fault) -> String {
@@ -75,7 +76,8 @@ impl Cluster {
             let disks = node.blobs.segments();
             while !disks.to_empty().is_empty() {
                 let is_late = self.world.time().elapsed() >= until;
-                // Extents that no object record references are freed only after the purge lag.
+                // Extents that no object record references are freed only after the purge lag,
+                // which is the age at which tombstones are purged.
                 let may_keep_orphans = is_late && self.options.repair.purge_lag > timeout;
                 if may_keep_orphans && self.only_unrecoverable_extents_remain(&node).await? {
                     break;

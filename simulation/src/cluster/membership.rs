@@ -15,8 +15,8 @@ use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};
 use crate::trace::Event;
 
-/// The time for which the layout must stay unchanged to count as final. Within this time, members
-/// discover any plan that was committed just before its proposer crashed.
+/// The time for which the layout must stay unchanged to count as final. A proposer may crash just
+/// after it commits a layout plan, and the members discover such a plan within this time.
 const STABLE_PERIOD: Duration = Duration::from_secs(12);
 
 /// The membership observed so far. It persists across node restarts.
@@ -121,7 +121,8 @@ impl Cluster {
         tasks.spawn("operator", Box::pin(operator)).detach();
     }
 
-    /// Retargets `fault` at nodes to which it currently applies, if there are any.
+    /// Changes the target nodes of `fault` to nodes for which the membership change is currently
+    /// valid, if there are any.
     fn retarget(&self, fault: Fault) -> Fault {
         let (members, abandoned) = (self.members(), self.given_up());
         let all = self.world.nodes();

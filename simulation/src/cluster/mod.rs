@@ -45,11 +45,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The share of node crashes, per 1,000, that are power failures. The others are process kills.
 const POWER_FAILURE_PERMILLE: u16 = 700;
 
-/// The share of boots, per 1,000, that lose power during a storage operation when power is
-/// unreliable.
+/// The share of boots, per 1,000, that lose power during a storage operation. It applies only when
+/// power is unreliable.
 const INTERRUPTED_BOOT_PERMILLE: u16 = 500;
 
-/// The maximum number of storage operations before such a boot loses power.
+/// The maximum number of storage operations before an interrupted boot loses power.
 const INTERRUPTED_BOOT_STEPS_MAX: u64 = 400;
 
 /// The configuration of a simulated cluster.
@@ -238,7 +238,8 @@ impl Cluster {
     }
 
     /// Crashes a node and erases its disks. On its next start, the node rejoins the cluster under
-    /// the same ID and must be rebuilt, as `quorate server` does after querying its peers.
+    /// the same ID and must be rebuilt. `quorate server` behaves the same way after it has queried
+    /// its peers.
     ///
     /// # Errors
     /// Returns an error if the node identity cannot be read or written.
@@ -406,9 +407,9 @@ impl Cluster {
         meta.map(|meta| meta.rows()).unwrap_or_default()
     }
 
-    /// Crashes a node and replaces its rows with `rows`, as if restoring an old disk. Other files
-    /// are unchanged, except that the `outdated` flag of the identity is cleared because an old
-    /// disk would not have it.
+    /// Crashes a node and replaces its rows with `rows`, as if restoring an old disk. Also clears
+    /// the `outdated` flag of the node identity, because an old disk would not have that flag.
+    /// Other files are unchanged.
     pub fn put_back(&self, node: NodeId, rows: BTreeMap<(Family, Bytes), Bytes>) {
         self.crash(node);
         if let Some(machine) = self.machines.lock().get_mut(&node) {

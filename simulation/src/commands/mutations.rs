@@ -169,8 +169,8 @@ fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Detection> 
 
 /// Runs one test and returns its standard output.
 fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
-    // Uses the same cargo options as the Makefile, which may append them to `CARGO`. Different
-    // options would trigger a full rebuild.
+    // The Makefile may append options to `CARGO`, and this command must use the same options.
+    // Different options would trigger a full rebuild.
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut cargo = cargo.split_whitespace();
     let mut command = Command::new(cargo.next().unwrap_or("cargo"));

@@ -30,8 +30,8 @@ enum Frame {
     Aborted(Option<HandlerError>),
 }
 
-/// A delivered frame, with the share of the connection's receive window that it occupies until it
-/// is read.
+/// A delivered frame and its reservation in the connection's receive window. The reservation is
+/// released when the frame is read.
 type Arrival = (Frame, OwnedSemaphorePermit);
 
 type HandlerResult = oneshot::Receiver<Result<(), HandlerError>>;

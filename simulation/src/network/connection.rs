@@ -17,8 +17,8 @@ use super::host::RunningNode;
 /// The size of a packet without payload.
 const PACKET_BYTES: usize = 64;
 
-/// The size of the receive window at each end, which all transfers share. As on a real connection,
-/// about 30 stalled transfers fill the window and block the others.
+/// The size of the receive window at each end. All transfers on the connection share this window.
+/// As on a real connection, about 30 stalled transfers fill the window and block the others.
 const RECEIVE_WINDOW_BYTES: usize = 16 << 20;
 
 /// The maximum delay between retransmissions.

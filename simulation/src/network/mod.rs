@@ -1,8 +1,9 @@
 //! Simulated network: connections between nodes, with injected faults.
 //!
-//! The model covers only what an application can observe over QUIC: latency, packet loss that
-//! appears as latency, partitions that appear as silence followed by a lost connection, and resets.
-//! It never duplicates or corrupts data, and never reorders data within a stream.
+//! The model covers only what an application can observe over QUIC: latency, packet loss,
+//! partitions and resets. Packet loss appears as latency. A partition appears as silence, followed
+//! by a lost connection. The model never duplicates or corrupts data, and never reorders data
+//! within a stream.
 //!
 //! # Invariants
 //! 1. A request that arrives was sent once and is handled at most once.
@@ -189,7 +190,7 @@ impl SimNetwork {
 
     fn connections_of(&self, node: NodeId) -> Vec<Arc<Connection>> {
         // The connections stay registered. A peer that has not noticed the crash keeps using its
-        // connection until it closes, which produces unknown outcomes.
+        // connection until the connection closes. Those requests have unknown outcomes.
         let state = self.state.lock();
         let mut connections: Vec<_> = state.connections.values().map(Arc::clone).collect();
         connections.retain(|each| each.dialer.node == node || each.listener.node == node);

@@ -1,7 +1,8 @@
 //! The health property (I11) for a cluster that has healed: its status must not be critical.
 //!
 //! Scenarios run this check after they have read every acknowledged object. `tests/health.rs`
-//! checks both directions of the property under faults that do not heal.
+//! covers faults that do not heal: it checks that the status is critical if reads fail, and that
+//! the status raises no false alarm.
 
 use std::time::Duration;
 

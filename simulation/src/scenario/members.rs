@@ -1,8 +1,9 @@
 //! Membership scenarios: members join and leave while clients read and write and faults are
 //! injected.
 //!
-//! The seed selects another scenario, which provides the clients and the invariant checks. In
-//! addition, the last membership change must complete, and non-members must store no data (I3, I6).
+//! Each run takes its clients and invariant checks from another scenario, which the seed selects.
+//! In addition, the last membership change must complete, and non-members must store no data (I3,
+//! I6).
 
 use std::time::Duration;
 
@@ -24,11 +25,12 @@ const SUCCESSOR_WORKLOADS: &[&str] = &["set", "set", "strong"];
 /// The workloads for `moved-fragments`.
 const ERASURE_WORKLOADS: &[&str] = &["coded"];
 
-/// The membership changes allowed in runs with destructive faults. No member is removed, because it
-/// could hold the only other replica of a write.
+/// The membership changes allowed in runs with destructive faults. No member is removed, because a
+/// fault may destroy one replica of a write, and the removed member could hold the only other
+/// replica.
 const NON_REMOVING_CHANGES: &[Kind] = &[Kind::Join, Kind::Resize, Kind::Cancel];
 
-/// The crash points within a membership change, which are selected more often than other crash
+/// The crash points within a membership change. Plans select them more often than other crash
 /// points.
 const REBALANCE_CRASH_POINTS: &[&str] = &[
     "catch-up recorded but not reported",
@@ -75,7 +77,7 @@ fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) ->
         spares: pick(seed.of("spares"), &[1, 2, 3]),
         copies: pick(seed.of("copies"), &[3, 3, 3, 5]),
         partitions: 8,
-        // Anti-entropy must fix everything that read repair misses before the run ends.
+        // Before the run ends, anti-entropy must fix everything that read repair misses.
         interval_seconds: base.interval_seconds.min(20),
         faults: Vec::new(),
         ..base
@@ -100,7 +102,8 @@ fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) ->
 }
 
 /// Generates a plan in which one of three replicas misses writes while replicas are replaced one
-/// after another. A joining replica that fetches from too few predecessors then loses data.
+/// after another. A joining replica then loses data if it fetches from too few of the previous
+/// replicas.
 #[must_use]
 pub fn generate_successors_plan(seed: Seed, span: Duration) -> Plan {
     let base = (pick_workload(seed, SUCCESSOR_WORKLOADS).draw)(seed, span);

@@ -72,8 +72,8 @@ impl Plan {
             nodes,
             spares: 0,
             bays: 0,
-            // Each repair round reads the Merkle trees of a partition, so frequent repair uses few
-            // partitions.
+            // Each repair round reads the Merkle trees of a partition. Plans with frequent repair
+            // therefore use few partitions, which limits the cost.
             partitions: if interval_seconds < 60 {
                 8
             } else {

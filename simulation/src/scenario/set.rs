@@ -2,8 +2,8 @@
 //! list it.
 //!
 //! # Invariants
-//! - A listing contains exactly once every element that was acknowledged before the listing
-//!   started. It contains no element that was never added or whose write was reported as failed
+//! - If an element was acknowledged before a listing started, the listing contains it exactly once.
+//!   A listing omits elements that were never added and elements whose write was reported as failed
 //!   (I2, I9).
 //! - At the end, every element can be read intact, even if one machine lost data (I1, I5).
 

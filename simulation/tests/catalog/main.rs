@@ -638,7 +638,8 @@ fn interrupted_completion_is_atomic() {
                 }
             }
         });
-        // At a sloppy level, the two steps follow each other without waiting for another node.
+        // At a sloppy level, the steps of a completion follow each other without waiting for
+        // another node. A disconnect therefore need not interrupt any completion.
         let interrupted_count = *interrupted.lock();
         assert!(
             interrupted_count > 0 || level == Level::Eventual,
@@ -935,8 +936,8 @@ fn late_completion_does_not_overwrite_a_newer_write() {
     });
 }
 
-/// Crashes node 1 after a completion has created its object but before it marks the upload, and
-/// then restarts the node.
+/// Crashes node 1 during a multipart completion, and then restarts the node. At the time of the
+/// crash, the object exists but the upload is not yet marked as completed.
 async fn crash_before_marking_upload(
     harness: &TestCluster,
     bucket: &Arc<BucketRecord>,
@@ -1246,7 +1247,8 @@ fn reader_of_an_overwritten_object_gets_the_full_grace_period() {
         let reader = harness.node(2).catalog.get_object(&bucket, &key, None).await.unwrap();
         put(&harness.node(1), &bucket, "k", 10).await.unwrap();
 
-        // After this wait, the replicas' fences are past the first write.
+        // After this wait, each replica's fence (the timestamp below which it rejects writes) is
+        // past the first write.
         harness.sleep(hours(4).as_secs()).await;
 
         let pieces: Vec<_> = reader.read(0..reader.head.size).collect().await;

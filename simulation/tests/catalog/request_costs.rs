@@ -157,7 +157,8 @@ fn listing_does_not_transfer_tombstones_or_miss_live_keys() {
         let spent = cost(&harness, first).await;
         assert!(spent.bytes_sent < 8_000, "{spent:?}");
 
-        // Among the tombstones, the replica that is queried first misses one PUT and one DELETE.
+        // The replica that is queried first misses one PUT and one DELETE. Both keys lie among the
+        // tombstones.
         put(node, bucket, &name(2_500), 1).await.unwrap();
         harness.partition(&[1], &[2, 3]);
         put(&harness.node(2), bucket, &name(3_000), 1).await.unwrap();

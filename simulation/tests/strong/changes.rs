@@ -155,8 +155,8 @@ fn no_member_applies_an_undecided_change() {
             let change = registry.set_versioning(&harness.bucket, wanted);
             let (changed, ()) = futures_util::join!(change, cut);
 
-            // Even the node that voted first must not apply an undecided change. A decided change
-            // may not have reached the other nodes yet.
+            // No node may apply an undecided change, not even the node that voted first. A decided
+            // change may not have reached the other nodes yet.
             let held = harness.node(1).coordinator.replica().full_copy(TableId::Buckets).unwrap();
             if !held.undecided.is_empty() {
                 undecided += 1;

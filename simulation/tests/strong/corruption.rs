@@ -1,5 +1,5 @@
-//! Tests that values and small noncurrent versions that are corrupt on one replica are detected and
-//! repaired.
+//! Tests that corruption on one replica is detected and repaired, both in key-value entries and in
+//! small noncurrent versions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -144,8 +144,8 @@ fn contended_writes_rarely_have_unknown_outcomes() {
 
         let uncertain = join_all(clients).await.concat();
 
-        // A write that loses repeatedly may retry after its first attempt has dropped out of the
-        // row's history.
+        // A write that repeatedly loses races may retry after its first attempt has dropped out of
+        // the row's history. The outcome of that write is then unknown.
         assert!(uncertain.len() <= 2, "{} of 540: {uncertain:#?}", uncertain.len());
     });
 }

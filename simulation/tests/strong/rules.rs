@@ -1,5 +1,5 @@
-//! Tests for rules of the Paxos path whose violation clients would not notice immediately. Each
-//! test detects a one-line planted bug.
+//! Tests for internal rules of the Paxos path. Clients would not notice immediately if one of these
+//! rules were broken. Each test detects a one-line planted bug.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

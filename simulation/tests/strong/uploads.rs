@@ -1,5 +1,5 @@
-//! Tests for aborts that race with conditional multipart completions. An abort must never succeed
-//! for an upload that creates an object.
+//! Tests for aborts that race with conditional multipart completions. If the completion creates an
+//! object, the abort must not succeed.
 
 use std::time::Duration;
 

@@ -24,8 +24,8 @@ use crate::cluster::Cluster;
 /// The delay between attempts of a check.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The number of read passes over all gateways after which read repair has compared every pair of
-/// replicas.
+/// The number of times that all keys are read through all gateways. After these passes, read repair
+/// has compared every pair of replicas.
 const READ_REPAIR_PASSES: usize = 2;
 
 /// The time in which peers detect that a machine is down and close their connections to it.
@@ -144,7 +144,7 @@ pub(super) async fn check_single_node_failures(
 }
 
 /// Checks that garbage collection completes after the read grace period: its queue is empty, and no
-/// machine stores an extent that its own rows do not list as live.
+/// machine stores an extent that the machine's own rows do not list as live.
 pub(super) async fn wait_for_gc(cluster: &Arc<Cluster>, timeout: Duration) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let until = time.elapsed() + timeout;

@@ -367,8 +367,8 @@ impl Client {
         self.record_operation("upload", write.0, "upload not begun");
     }
 
-    /// Uploads one part, sometimes over an earlier part with other content, and checks that it is
-    /// listed.
+    /// Uploads one part and checks that the part is listed. The part sometimes overwrites an
+    /// earlier part with other content.
     async fn upload_part(
         &self,
         bucket: &BucketRecord,

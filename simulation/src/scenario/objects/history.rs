@@ -2,7 +2,7 @@
 //!
 //! Each key is a multi-writer regular register. A read may return a concurrent write or the newest
 //! completed write. It must not return an older write or miss the key. A write with an unknown
-//! outcome may take effect until it is too old to still be in flight.
+//! outcome may take effect at any time within `IN_FLIGHT_MAX`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -263,7 +263,8 @@ impl History {
         self.violations.push(format!("key '{key}': {violation}\n{history}"));
     }
 
-    /// Checks that no write that was read was reported as failed, either before or after the read.
+    /// Checks that no read returned a write that was reported as failed. The failure may have been
+    /// reported before or after the read.
     pub(super) fn check_seen(&mut self) {
         let failed: Vec<(WriteId, Key)> = self
             .seen

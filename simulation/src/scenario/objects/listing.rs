@@ -90,7 +90,8 @@ impl Client {
         }
     }
 
-    /// Checks that each key in the page's range that is not listed may be absent.
+    /// Checks the keys that lie in the page's range but are not listed. The history must allow each
+    /// of them to be absent.
     fn check_missing(&self, request: &ListObjects, page: &ListPage, listed: &[Bytes], span: Span) {
         let context = format!("list via {} at {:.3} s", self.gateway.short(), self.state.seconds());
         let mut history = self.state.history.lock();

@@ -51,8 +51,8 @@ const LIVENESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time in which each machine scrubs all its data and repairs any corruption.
 const SCRUB_TIME: Duration = Duration::from_secs(150);
 
-/// The time in which the extents of a lost disk are fetched again. Extents that a failed write left
-/// only on that disk are freed instead.
+/// The time in which the extents of a lost disk are fetched again. If a failed write left an extent
+/// only on that disk, the extent is freed instead.
 const DISK_DRAIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Generates the plan for `seed`.
@@ -190,9 +190,9 @@ async fn run_phases(
     state.phase.enter(Phase::After);
     phases::finish_membership_changes(cluster, plan).await?;
 
-    // The core phase assumes that a majority of the replicas can serve all requests. The phase is
-    // skipped if a node was wiped, because a rebuilding node does not count toward a quorum. It is
-    // also skipped if objects are erasure-coded.
+    // The core phase heals only a majority of the replicas and expects them to serve all requests.
+    // The phase is skipped if a node was wiped, because a rebuilding node does not count toward a
+    // quorum. It is also skipped if objects are erasure-coded.
     if !plan.strikes(&[Kind::Wipe]) && plan.code.is_none() {
         let core = phases::heal_core(cluster, seed, plan);
         audit::check_liveness(cluster, state, &core, LIVENESS_TIMEOUT).await?;

@@ -73,7 +73,8 @@ fn check_convergence(cluster: &Arc<Cluster>, replication_factor: usize) -> anyho
 pub(super) async fn watch_hints(cluster: &Arc<Cluster>, state: &State, plan: &Plan) {
     loop {
         cluster.world().time().sleep(POLL_INTERVAL).await;
-        // With a short purge lag, a hint can legitimately outlive its purged row.
+        // If tombstones are purged quickly, a hint can legitimately remain after its row was
+        // purged.
         if plan.lag_seconds < 3_600 {
             continue;
         }
@@ -144,7 +145,7 @@ fn check_replicas_match(
     Ok(())
 }
 
-/// Checks on every disk that each Merkle leaf is the sum of its rows' elements.
+/// Checks on every disk that each Merkle leaf equals the sum of the hashes of its rows.
 fn check_merkle_leaves(disks: &Disks) -> anyhow::Result<()> {
     for (node, rows) in disks {
         let mut sums: BTreeMap<Bytes, u128> = BTreeMap::new();
@@ -193,8 +194,8 @@ fn check_merkle_leaves(disks: &Disks) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that every gateway returns, for each key, an intact write that is at least as new as the
-/// newest acknowledged write.
+/// Reads each key through every gateway. The result must be intact, and at least as new as the
+/// newest acknowledged write of that key.
 pub(super) async fn check_newest_writes(
     cluster: &Arc<Cluster>,
     state: &State,

@@ -1,12 +1,12 @@
-//! The `sloppy` scenario: sloppy buckets stay available while replicas are down, and converge after
-//! they return.
+//! The `sloppy` scenario: buckets with sloppy quorums stay available while replicas are down, and
+//! the replicas converge after they return.
 //!
 //! # Invariants
-//! - A cluster that has lost any two replicas of a partition, or is partitioned in two, keeps
-//!   accepting writes at level `eventual`.
+//! - The cluster keeps accepting writes at level `eventual` if any two replicas of a key are down,
+//!   or if a network partition divides the cluster in two.
 //! - After healing, all hints are delivered and no acknowledged write is superseded by an older
 //!   write. All replicas store the same rows, other nodes store none, and every Merkle leaf is the
-//!   sum of its rows (I2, I3, I4, I9).
+//!   sum of the hashes of its rows (I2, I3, I4, I9).
 //! - A key-value entry never loses a sibling that no writer has read.
 
 pub(super) mod convergence;

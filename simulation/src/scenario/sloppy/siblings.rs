@@ -91,9 +91,9 @@ impl SiblingLedger {
                 )),
             }
         }
-        // A write is always numbered after the values that its writer read. A PUT with an unknown
-        // outcome explains the loss of those values only if there is evidence that it took effect.
-        // A DELETE leaves no evidence, so it always explains the loss.
+        // A write always has a higher number than the values that its writer read. A PUT with an
+        // unknown outcome explains the loss of those values only if there is evidence that the PUT
+        // took effect. A DELETE leaves no evidence, so it always explains the loss.
         let mut replaced: BTreeSet<u64> = BTreeSet::new();
         for (number, record) in of_key().rev() {
             let is_visible = values.contains(number) || replaced.contains(number);

@@ -50,9 +50,10 @@ impl Ledger {
         of_key.filter_map(|(number, (_, w))| Some((w.acknowledged?, *number))).max()
     }
 
-    /// Returns a violation if `key` must not be absent. `tombstone` is the tombstone's timestamp in
-    /// milliseconds, or `None` if the tombstone was purged. Writes are ordered by their timestamps
-    /// and not by the time at which they were issued.
+    /// Checks a read that found `key` absent, and returns a violation if the key must exist.
+    /// `tombstone` is the tombstone's timestamp in milliseconds, or `None` if the tombstone was
+    /// purged. Writes are ordered by their timestamps and not by the time at which they were
+    /// issued.
     pub(super) fn absence_violation(&self, key: &Key, tombstone: Option<u64>) -> Option<String> {
         let (timestamp, number) = self.newest(key)?;
         let deletes = |(of, w): &(Key, WriteRecord)| of == key && w.length.is_none() && !w.failed;

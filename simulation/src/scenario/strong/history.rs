@@ -18,7 +18,8 @@ use crate::coverage::Counts;
 /// The maximum number of states that the linearizability search may visit for one key.
 const STATES_MAX: usize = 1_000_000;
 
-/// The maximum number of states for each search that shortens a counterexample.
+/// The maximum number of states that one search may visit while a counterexample is being
+/// shortened.
 const WITNESS_STATES_MAX: usize = 20_000;
 
 /// The maximum number of counterexample lines in a violation message.
@@ -234,9 +235,9 @@ impl History {
                 |call: &&&Call| wrote(call).is_some() && call.begins > ends && call.ends < from;
             calls.iter().find(newer).map(|call| call.describe())
         };
-        // Any write of the listed value that started before the listing ended can explain the
-        // result. For a header update with an unknown outcome, it does not matter here whether the
-        // update found an object.
+        // Any write of the listed value can explain the result, provided that the write started
+        // before the listing ended. For a header update with an unknown outcome, it does not matter
+        // here whether the update found an object.
         let sources = calls.iter().filter(|call| wrote(call) == Some(seen) && call.begins < to);
         let mut ends: Vec<u64> = sources.map(|call| call.ends).collect();
         if seen.is_none() {

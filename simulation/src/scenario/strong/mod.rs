@@ -2,8 +2,8 @@
 //! without preconditions, under all kinds of faults.
 //!
 //! # Invariants
-//! - The history of each key is linearizable for some resolution of the operations with unknown
-//!   outcomes (I2, I9). A failed precondition counts as a read.
+//! - The history of each key is linearizable (I2, I9). An operation with an unknown outcome may
+//!   count as applied or as not applied. A failed precondition counts as a read.
 //! - A listing reflects every write that was acknowledged before the listing started.
 //! - Reads return exactly the written bytes (I5).
 //! - A quorum makes progress on its own, and all replicas converge.
@@ -145,7 +145,8 @@ async fn run_phases(
     phases::finish_membership_changes(cluster, plan).await?;
 
     // A wiped machine cannot vote until it is rebuilt, and a machine with a corrupt row cannot vote
-    // on that key. In both cases all other replicas are needed, so the core phase is skipped.
+    // on that key. In both cases all other replicas are needed, so the run skips the core phase,
+    // which heals only a quorum.
     if !plan.strikes(DESTRUCTIVE) {
         let core = phases::heal_core(cluster, seed, plan);
         audit::check_liveness(cluster, state, &core).await?;

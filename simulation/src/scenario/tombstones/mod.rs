@@ -2,9 +2,9 @@
 //! a stale replica returns.
 //!
 //! Each key has one writer that issues PUTs and DELETEs sequentially through random gateways, so
-//! the expected state is known exactly. Tombstones are purged quickly. Meanwhile replicas stay down
-//! for longer than the purge lag, hints accumulate, and requests stall on paused machines. Finally,
-//! an old disk is restored on one node.
+//! the expected state is known exactly. Tombstones are purged quickly. Meanwhile, replicas stay
+//! down for longer than tombstones are retained, hints accumulate, and requests stall on paused
+//! machines. Finally, an old disk is restored on one node.
 //!
 //! # Invariants
 //! - No deleted value reappears and no acknowledged write is lost (I2, I4, I9).

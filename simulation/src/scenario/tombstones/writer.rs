@@ -22,8 +22,8 @@ use crate::scenario::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
 use crate::scenario::phases::Phase;
 
-/// The time to wait after a write with an unknown outcome, until the write has either taken effect
-/// or never will. It exceeds the longest machine pause and the longest time in flight.
+/// The time after which a write with an unknown outcome has either taken effect or never will. This
+/// time exceeds the longest machine pause and the longest time in flight.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(30);
 
 /// The expected state of a key.
@@ -58,7 +58,7 @@ pub(super) struct ExpectedKey {
     pub(super) api: Api,
     expected: ExpectedValue,
     /// Writes with an unknown outcome. A value that only a minority accepted remains as a sibling
-    /// of later values, until a writer that has read it supersedes it.
+    /// of later values, until a writer reads and supersedes that value.
     uncertain: BTreeSet<u64>,
     /// The operation log, which is included in violation messages.
     log: Vec<String>,

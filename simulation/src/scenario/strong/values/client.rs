@@ -145,7 +145,8 @@ impl Client {
         self.write(bucket, key, seen, new).await
     }
 
-    /// Reads the value of a key, and returns it with the base for a conditional write.
+    /// Reads the value of a key, and returns it with the base, which is the precondition for
+    /// replacing that value.
     async fn read(
         &self,
         bucket: &BucketRecord,
@@ -259,7 +260,7 @@ impl Client {
     }
 
     /// Reads and verifies `version`, or the current version if it is `None`. Returns the number of
-    /// the PUT that created it, if it exists.
+    /// the PUT that created the version, if the version exists.
     async fn read_version(
         &self,
         bucket: &BucketRecord,

@@ -39,8 +39,8 @@ pub use crate::aliases::scenario_strong_values::*;
 /// The bucket that the scenario uses.
 const BUCKET: &str = "values";
 
-/// The maximum interval between repair rounds, in seconds. No read touches the version row that an
-/// interrupted overwrite leaves, so only anti-entropy copies that row to all replicas.
+/// The maximum interval between repair rounds, in seconds. An interrupted overwrite leaves a
+/// version row that no read touches. Only anti-entropy copies that row to all replicas.
 const REPAIR_INTERVAL_SECONDS_MAX: u64 = 20;
 
 /// Generates the plan for `seed`. It is a `strong` plan with frequent repair.
