@@ -26,7 +26,7 @@ pub struct PartitionVoteState {
     /// before a purge.
     pub fence: HybridTime,
     /// The purge watermark: tombstones up to this time may have been erased. The replicas agreed on
-    /// all of them after raising their fences to this time (R9).
+    /// all of these tombstones after raising their fences to this time (R9).
     pub purged: HybridTime,
 }
 
@@ -38,10 +38,10 @@ pub enum VoteMemory {
     /// The disk was wiped or rolled back, or a record is corrupt. The node stores the values that
     /// it receives, but does not vote.
     ///
-    /// The node votes again only in a configuration later than any in which it has voted. A set of
-    /// other nodes that intersects every majority must have adopted that configuration, and this
-    /// node must have merged their state from that point. A fence is not enough, because a lost
-    /// promise may be later than any fence.
+    /// The node can vote again only in a voter configuration that is later than every configuration
+    /// in which it has voted. First, enough other nodes to intersect every majority must adopt the
+    /// new configuration. This node must then merge the state of those nodes. A fence is not
+    /// enough, because a lost promise may be later than any fence.
     Lost,
 }
 
@@ -182,7 +182,8 @@ impl<V: Content> Acceptor<V> {
     }
 
     /// Discards an accepted value that was lost or removed other than by a purge. The acceptor
-    /// keeps its promise, and never denies having accepted a ballot up to the discarded one.
+    /// keeps its promise, and from now on treats every ballot up to the discarded one as possibly
+    /// accepted.
     pub fn lose(&mut self) {
         if let Some(lost) = self.accepted.take() {
             self.history.note(lost.ballot, lost.cell.lineage, 0, HybridTime(0));
@@ -190,7 +191,7 @@ impl<V: Content> Acceptor<V> {
     }
 
     /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
-    /// before it is erased, so that the replicas agree immediately.
+    /// before it is erased, so that replicas agree whether or not they have erased it yet.
     #[must_use]
     pub fn standing(&self, partition_state: &PartitionVoteState) -> Option<&Accepted<V>> {
         self.accepted.as_ref().filter(|accepted| !is_purged(accepted, partition_state))

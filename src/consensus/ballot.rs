@@ -72,8 +72,9 @@ impl BallotGenerator {
         Self { node, boot, serial: 0 }
     }
 
-    /// Generates a unique ballot in bucket epoch `era` with a time later than `above`, the highest
-    /// time in the rejections of the operation's earlier attempts.
+    /// Generates a unique ballot in bucket epoch `era` with a time later than `above`. `above` is
+    /// the highest time that acceptors reported when they rejected the operation's earlier
+    /// attempts.
     ///
     /// `now` is the node's hybrid clock, whereas `above` comes from peers. Even if `above` is far
     /// in the future, it affects only this ballot and never advances the clock (rule 2).

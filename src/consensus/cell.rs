@@ -57,8 +57,8 @@ impl Lineage {
         self.operations.contains(&operation)
     }
 
-    /// Returns whether the absence of an operation whose first ballot was `first` proves that it
-    /// never contributed to the value.
+    /// Returns whether an operation's absence from this lineage proves that the operation never
+    /// contributed to the value. `first` is the operation's first ballot.
     #[must_use]
     pub fn is_conclusive_for(&self, first: Ballot) -> bool {
         self.forgotten < first.time

@@ -34,7 +34,7 @@ pub struct AttemptReport {
     #[serde(rename = "c", default)]
     pub carried: BTreeSet<Ballot>,
     /// Whether `carried` is complete. If so, the acceptor accepted the write at no other ballot,
-    /// and never will below the promised ballot.
+    /// and will never accept it at a ballot below the promised one.
     #[serde(rename = "w", default)]
     pub is_whole: bool,
 }

@@ -100,8 +100,9 @@ pub enum RejectionReason {
         /// The time of the fence.
         fence: HybridTime,
     },
-    /// The acceptor is in a different voter configuration (rule 12). If its number is lower, it
-    /// must learn the later configuration before it can vote.
+    /// The acceptor is in a different voter configuration (rule 12). If the acceptor's
+    /// configuration number is lower than the request's, the acceptor must learn the later
+    /// configuration before it can vote.
     OtherElectorate {
         /// The acceptor's configuration number.
         number: VoterConfigNumber,

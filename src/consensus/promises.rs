@@ -63,8 +63,8 @@ pub(super) struct Attempt {
     pub(super) accepted: BTreeSet<NodeId>,
     /// The nodes that never accepted the request and never will.
     pub(super) denied: BTreeSet<NodeId>,
-    /// The nodes that did not store the request, which the proposer sent only once. Anti-entropy
-    /// may still copy the value to them if another node stored it.
+    /// The nodes that did not store the request. The proposer sends each request only once.
+    /// Anti-entropy may still copy the value to them if another node stored it.
     pub(super) untouched: BTreeSet<NodeId>,
     /// Whether the request went to a superseded voter configuration. If so, evidence from the
     /// current voters proves nothing.
@@ -115,11 +115,11 @@ impl<V: Clone> Promises<V> {
     /// Summarizes the evidence about an operation's earlier attempts, given the round's base value
     /// `base`.
     ///
-    /// The write took effect if a majority accepted it in a single round, which may be the
-    /// operation's own round or another round that built on it. Every such majority includes a node
-    /// that has promised, and that node reports the round. The write therefore did not take effect
-    /// if a majority has a complete history and each reported round is denied by a majority. These
-    /// denials are final, because the nodes have promised a later ballot.
+    /// The write took effect if a majority accepted it in a single round. That round may be the
+    /// operation's own, or another round that built on the write. Every such majority includes a
+    /// node that has promised, and that node reports the round. The write therefore did not take
+    /// effect if a majority has a complete history and each reported round is denied by a majority.
+    /// These denials are final, because the nodes have promised a later ballot.
     pub(super) fn summarize_attempts(
         &self,
         rules: &impl Rules,

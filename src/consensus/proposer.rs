@@ -22,7 +22,7 @@ use super::promises::{Attempt, Promises};
 use super::rules::{AttemptEvidence, Rules, Verdict};
 use super::voter_config::VoterConfig;
 
-/// The allowed start of the next attempt.
+/// The way in which the next attempt may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RetryMode {
     /// The attempt starts like a first attempt, so an unconditional write may skip the prepare
@@ -46,7 +46,7 @@ pub enum Step<V> {
     Again {
         /// The time that the next ballot must exceed.
         above: HybridTime,
-        /// The allowed start of the next attempt.
+        /// The way in which the next attempt may start.
         opening: RetryMode,
     },
     /// The operation has finished with this outcome.
@@ -179,9 +179,10 @@ where
         self.send(Request::Prepare { ballot, inquiry })
     }
 
-    /// Continues the operation in a new voter configuration (R10). The new voters can prove that an
-    /// earlier attempt took effect, if the latest value includes it, but cannot prove the opposite.
-    /// The driver must discard all further responses from the old configuration.
+    /// Continues the operation in a new voter configuration (R10). If the latest value includes an
+    /// earlier attempt, the new voters can prove that the attempt took effect. They can never prove
+    /// that it had no effect. The driver must discard all further responses from the old
+    /// configuration.
     pub fn go_on(&mut self, voter_config: Arc<VoterConfig>) -> RetryMode {
         self.discard_void_attempts();
         for attempt in &mut self.attempts {
@@ -346,7 +347,7 @@ where
             None | Some(Decision::Mismatch) if support.may_return && !self.renews() => {
                 self.end(self.outcome_for(base))
             }
-            // Run an identity round, which writes the value to a majority before it is returned.
+            // Write the unchanged value back to a majority before returning it.
             None | Some(Decision::Mismatch) => {
                 self.send_accept(ballot, base.cell, Purpose::WriteBack)
             }

@@ -103,8 +103,8 @@ pub trait Rules {
         ballot.time <= partition_state.fence.max(partition_state.purged)
     }
 
-    /// Returns whether the request is for the only voter configuration in which the acceptor votes
-    /// (rule 12).
+    /// Returns whether the request is for the acceptor's current voter configuration. An acceptor
+    /// votes in no other configuration (rule 12).
     fn serves(&self, own: VoterConfigNumber, requested: VoterConfigNumber) -> bool {
         own == requested
     }
@@ -204,8 +204,8 @@ pub trait Rules {
     }
 
     /// Returns whether an operation may be retried after its attempts were proven not to have taken
-    /// effect. Reads and unconditional writes may. A write that depends on the current value is
-    /// reported as not applied instead (R4).
+    /// effect. Reads and unconditional writes may be retried. A write that depends on the current
+    /// value is reported as not applied instead (R4).
     fn may_try_again(&self, kind: OperationKind) -> bool {
         kind != OperationKind::Change
     }
@@ -224,10 +224,10 @@ pub trait Rules {
 
     /// Returns whether a failed change may be reported as not applied without another round (R4).
     ///
-    /// A minority may still hold the change, and a later round could build on it. That is
-    /// impossible if `base_ballot` is later than the change's last ballot, `last_attempt`, and the
-    /// nodes that accepted `base_ballot` (`holders`) are a majority. Otherwise, the base value must
-    /// be written back first.
+    /// A minority may still hold the change, and a later round could build on it. Two conditions
+    /// together rule that out. First, `base_ballot` is later than `last_attempt`, the change's last
+    /// ballot. Second, `holders`, the nodes that accepted `base_ballot`, are a majority. Otherwise,
+    /// the base value must be written back first.
     fn is_buried(
         &self,
         config: &VoterConfig,

@@ -13,8 +13,9 @@ use crate::types::{DiskId, NodeId};
 pub struct ReplicaAssignment {
     /// The assigned node.
     pub node: NodeId,
-    /// The disk on which the replica must be stored. It is `None` for the first layout, in which no
-    /// replica joins, and for assignments that are derived from a layout.
+    /// The disk on which the replica must be stored. It is `None` for the first layout, because no
+    /// replica joins in that layout. It is also `None` for assignments that are derived from a
+    /// layout.
     pub disk: Option<DiskId>,
     /// The epoch in which the assignment began, which identifies the assignment.
     pub since: Epoch,
@@ -179,8 +180,8 @@ impl ReplicaAssignments {
             && self.are_decisions_on_majority(&progress.settled)
     }
 
-    /// Returns whether the remaining replicas must also merge the previous replicas before the
-    /// change is complete.
+    /// Returns whether the replicas that kept their assignments must also merge the data of the
+    /// previous epoch's replicas before the change is complete.
     #[must_use]
     pub fn needs_settling(&self) -> bool {
         !self.are_decisions_on_majority(&BTreeSet::new())

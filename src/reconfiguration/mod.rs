@@ -12,20 +12,22 @@
 //! # Invariants
 //! 1. A node serves one epoch at a time. It adopts a later epoch only after that epoch is
 //!    *decided*, and stores it before it responds.
-//! 2. A replica counts only under the assignment for which it caught up. A node that is assigned
-//!    the same partition again must catch up again.
-//! 3. A joining replica counts after it has merged a set of previous replicas that intersects every
-//!    majority of the previous epoch. Each source must have counted in the previous epoch, and must
-//!    adopt the new epoch before it sends its data. Promises are merged like values, and a value
-//!    that a promise may supersede gains no vote through the merge ([`Vote::agrees`]). Until the
-//!    replica counts, it stores every write that does not break a promise.
+//! 2. A replica counts toward quorums only under the assignment for which it caught up. A node that
+//!    is assigned the same partition again must catch up again.
+//! 3. A joining replica counts after it has merged the data of enough previous replicas to
+//!    intersect every majority of the previous epoch. Each source must have counted in the previous
+//!    epoch, and must adopt the new epoch before it sends its data. Promises are merged like
+//!    values. If a promised round may supersede a value, the merge must not give that value an
+//!    additional vote ([`Vote::agrees`]). Until the replica counts, it stores every write that does
+//!    not break a promise.
 //! 4. At most one replica leaves in each change.
 //! 5. The next change waits until the joining replicas count and all earlier decisions are stored
 //!    on a majority again. Only a joining replica that does not count yet may be replaced at any
 //!    time.
-//! 6. A wiped disk has no assignment. Its node gets one in an epoch that is decided for that disk.
+//! 6. A wiped disk has no assignment. Its node gets a new assignment only in an epoch whose record
+//!    names that disk.
 //! 7. A former replica is dropped only after all current replicas count and a majority of them has
-//!    merged it.
+//!    merged the former replica's data.
 //! 8. Tombstones are purged only after all replicas were verified in sync within one epoch, and
 //!    never while a former replica may still hold data.
 //!
@@ -35,19 +37,21 @@
 //! [`ReplicaAssignments`], [`Vote`], the Paxos acceptor and proposer, and the functions in
 //! `rules.rs`.
 //!
-//! The model does not cover how a node obtains the inputs of these rules. It keeps a replica's
-//! state in a [`ReplicaState`], whereas a node uses its layout and its stored state. The model also
-//! has its own simplified anti-entropy, and it does not run [`advance`], which has property tests.
-//! Only the simulation and the end-to-end tests exercise the complete node.
+//! The model does not cover how a node obtains the inputs of these rules. The model keeps a
+//! replica's state in a [`ReplicaState`], whereas a node uses its layout and its stored state. The
+//! model also has its own simplified anti-entropy. It does not run the rebalance planner,
+//! [`advance`], which is covered by property tests. Only the simulation and the end-to-end tests
+//! exercise the complete node.
 //!
 //! # Differences between a node and the model
 //! A node is stricter in two cases. It drops a row only after *all* replicas have the row and its
 //! bytes, and it starts a purge only after the last reassignment has finished.
 //!
 //! A node is less strict in the following cases, which the model does not check:
-//! - *Wiped disks.* A node keeps its assignments and rebuilds them, instead of waiting for a new
-//!   epoch (invariant 6). During the rebuild it is excluded from quorums. However, it still reports
-//!   to the rebalance that its replicas count, and it treats its own data as a merge source.
+//! - *Wiped disks.* A node keeps its assignments and rebuilds their replicas, instead of waiting
+//!   for a new epoch (invariant 6). During the rebuild it is excluded from quorums. However, it
+//!   still reports to the rebalance that its replicas count, and it treats its own data as a merge
+//!   source.
 //! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
 //!   has merged all other previous replicas, even if invariant 3 requires more.
 //! - *Handoff.* A node does not check that all replicas count at the moment when it drops a row

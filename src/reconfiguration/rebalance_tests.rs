@@ -163,8 +163,8 @@ proptest! {
             members(&before),
         );
         let (mut more, dead) = (before.clone(), BTreeSet::from([new_node]));
-        // Use one replication factor. With several, another node would have to replace the dead
-        // one.
+        // Use one replication factor. With several factors, another node would have to replace the
+        // dead one.
         let factors = BTreeSet::from([3]);
         more.insert(new_node);
 

@@ -89,7 +89,8 @@ impl ReplicaState {
     }
 
     /// Returns whether the node serves requests of this epoch. If the request's epoch is later, the
-    /// node must [adopt](Self::follow) it first. If it is earlier, the sender must catch up.
+    /// node must [adopt](Self::follow) it first. If the request's epoch is earlier, the sender must
+    /// adopt the node's epoch.
     ///
     /// The check must run under the lock of the row that is read or written.
     #[must_use]
@@ -131,8 +132,8 @@ impl ReplicaState {
     pub fn merge(&mut self, from: NodeId) {
         self.merged.insert(from);
         let assignment = self.assignments.seat(self.node);
-        // A wiped disk cannot join in the same epoch. Its predecessor may have voted in this epoch,
-        // and the previous replicas do not know those votes.
+        // A wiped disk cannot join in the same epoch. The node may have voted in this epoch before
+        // the wipe, and the previous replicas do not know those votes.
         let new_assignment = assignment.filter(|assignment| {
             assignment.since == self.assignments.epoch && assignment.disk == Some(self.disk)
         });

@@ -222,8 +222,8 @@ fn events() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    /// After any sequence of changes, every majority of counting replicas includes a value that a
-    /// majority of the first replicas held.
+    /// A value starts on a majority of the first replicas. After any sequence of changes, every
+    /// majority of the replicas that count toward quorums must still include that value.
     #[test]
     fn every_later_majority_sees_decided_values(
         replicas in 1_u8..=5,

@@ -14,11 +14,11 @@ pub struct Vote {
 impl Vote {
     /// Returns whether a joining replica may merge both states and then vote with the result.
     ///
-    /// The merge is unsafe if one replica promised a ballot that is later than the other replica's
-    /// accepted value, without having seen that value. The promised round may have built on a
-    /// different value, and some replica may have accepted its result. The unseen value must
-    /// therefore not gain a vote by being copied. The counting replicas first rewrite the key at a
-    /// later ballot, which removes the conflict.
+    /// The merge is unsafe if one replica has not seen the other replica's accepted value and has
+    /// promised a ballot later than that value's ballot. The promised round may have built on a
+    /// different value, and some replica may have accepted the result of that round. The unseen
+    /// value must therefore not gain a vote by being copied. The counting replicas first rewrite
+    /// the key at a later ballot, which removes the conflict.
     #[must_use]
     pub fn agrees(self, other: Self) -> bool {
         let (older, newer) = match self.accepted < other.accepted {

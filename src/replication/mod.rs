@@ -22,8 +22,8 @@
 //! - *Two gateways write the same key concurrently.* A replica assigns each write its version under
 //!   the row lock, so both writes have a dot and an HLC timestamp. Every replica keeps the write
 //!   with the greater timestamp, regardless of arrival order.
-//! - *A gateway's clock is behind.* The replica that assigns the version picks a timestamp above
-//!   that of its stored record.
+//! - *A gateway's clock is behind.* The replica that assigns the version picks a timestamp that is
+//!   later than the timestamp of its stored record.
 //! - *A replica returns from an outage with stale data.* The read quorum overlaps the write quorum
 //!   in a replica that has the newer record. That record wins the merge, and read repair updates
 //!   the stale replica.

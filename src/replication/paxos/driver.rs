@@ -195,9 +195,9 @@ impl ProposerDriver {
         Ok(Some(self.proposer.go_on(Arc::new(voter_config))))
     }
 
-    /// Returns whether a retry would be rejected for the same reason. A value that one replica has
-    /// accepted may still succeed, because the other replicas accept such a value even when they
-    /// are low on space.
+    /// Returns whether a retry would be rejected for the same reason. If one replica has accepted
+    /// the value, a retry may still succeed, because the other replicas accept such a value even
+    /// when they are low on space.
     fn is_retry_futile(&self, retry_mode: RetryMode) -> bool {
         self.is_bucket_stale() || (retry_mode == RetryMode::AsNew && self.is_declined())
     }
@@ -206,7 +206,8 @@ impl ProposerDriver {
         matches!(self.objection, Some((_, Objection::StaleBucket)))
     }
 
-    /// Returns whether the bucket is stale, or the objecting replicas prevent a majority.
+    /// Returns whether the bucket was changed or deleted, or the objecting replicas prevent a
+    /// majority.
     fn is_declined(&self) -> bool {
         self.is_bucket_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
     }
@@ -304,7 +305,7 @@ impl ProposerDriver {
 
     /// Waits for all responses, then passes the latest value to the proposer first, followed by the
     /// others from oldest to newest. Any majority is valid, and this order picks a majority that
-    /// exposes a disagreement, so that the round overwrites it.
+    /// exposes any disagreement, so that the round overwrites the differing values.
     async fn await_all_responses(&mut self, deadline: Monotonic) -> Step<Value> {
         let clock = Arc::clone(&self.coordinator.context.clock);
         let until = self.until.min(deadline);

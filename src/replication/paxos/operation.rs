@@ -41,7 +41,7 @@ pub enum RowDecision {
 pub enum OperationKind {
     /// Read the current value.
     Read,
-    /// Rewrite the latest value found on a majority to all replicas.
+    /// Find the latest value among a majority of the replicas, and rewrite it on all replicas.
     Renewed,
     /// Write this record and these inline bytes unconditionally.
     Write(Bytes, Bytes),

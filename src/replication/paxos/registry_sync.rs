@@ -1,5 +1,5 @@
 //! Tracking of registry synchronization, which tells whether this node may have missed a bucket
-//! change.
+//! change. The registry stores buckets, credentials and settings on every member.
 //!
 //! # Failure handling
 //! - *A member was down during a bucket change and now acts as both gateway and replica.* If it
@@ -27,9 +27,9 @@ use crate::types::NodeId;
 /// turn.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the longest time for which a member that missed a bucket change may still consider its
-/// registry current. `replicas` is the bucket's replication factor. A change may fail to reach up
-/// to [`tolerated_failures`] members.
+/// Returns how long a member may still consider its registry current after it has missed a bucket
+/// change. `replicas` is the bucket's replication factor. A change may fail to reach up to
+/// [`tolerated_failures`] members.
 #[must_use]
 pub fn max_registry_staleness(replicas: usize) -> Duration {
     let turns = u32::try_from(tolerated_failures(replicas)).unwrap_or(u32::MAX).saturating_add(1);

@@ -24,8 +24,8 @@ impl Coordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`], which states whether the operation may have taken
-    /// effect. If the replicas rejected the operation and nothing was changed, returns their reason
-    /// instead.
+    /// effect. Returns the replicas' reason instead if they rejected the operation and nothing was
+    /// changed.
     pub async fn resolve(
         &self,
         row: &RowKey,

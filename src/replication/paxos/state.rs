@@ -22,9 +22,9 @@ const FUTURE_BALLOTS_MAX: usize = 4_096;
 /// State shared by all Paxos operations on a node.
 pub(in crate::replication) struct PaxosState {
     pub(super) ballot_generator: Mutex<BallotGenerator>,
-    /// The highest ballot time seen for each row that is ahead of the local clock. A write with a
-    /// lower ballot is rejected, and the acceptor's history may be too short to prove that the
-    /// write never took effect.
+    /// The highest ballot time seen for each row, if that time is ahead of the local clock. A write
+    /// with a lower ballot is rejected, and the acceptor's history may be too short to prove that
+    /// the write never took effect.
     future_ballots: Mutex<BTreeMap<RowKey, HybridTime>>,
     row_locks: Vec<Arc<tokio::sync::Mutex<()>>>,
     /// Tracks whether this node may have missed a bucket change.
@@ -60,9 +60,10 @@ impl PaxosState {
         self.abstainers.lock().remove(&node);
     }
 
-    /// Returns whether all of `replicas` voted in their last response. If a replica cannot vote,
-    /// two racing blind writes may each reach one of the other replicas first, and no third vote
-    /// can determine which write took effect.
+    /// Returns whether all of `replicas` voted in their last response. This matters for blind
+    /// writes, which skip the prepare phase. If one replica cannot vote, two racing blind writes
+    /// may each reach a different voting replica first. No third vote can then determine which
+    /// write took effect.
     pub(super) fn can_all_vote(&self, replicas: &[NodeId]) -> bool {
         let abstainers = self.abstainers.lock();
         abstainers.is_empty() || !replicas.iter().any(|replica| abstainers.contains(replica))

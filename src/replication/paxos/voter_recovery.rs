@@ -3,11 +3,11 @@
 //! any vote in it (rule 9).
 //!
 //! # Failure handling
-//! - *The node picks a number and notifies one member, and then both lose their data.* No node
-//!   votes in a configuration until all members know its number, and a node queries all members
-//!   before it picks a number.
-//! - *Two nodes start the same number.* They share one configuration, which is safe because neither
-//!   has voted in it.
+//! - *The node picks a configuration number and notifies one member, and then both lose their
+//!   data.* No node votes in a configuration until all members know its number, and a node queries
+//!   all members before it picks a number.
+//! - *Two nodes pick the same configuration number.* They share one configuration, which is safe
+//!   because neither has voted in it.
 //! - *A member is down.* No configuration is started, and this node continues without a vote. The
 //!   other replicas make progress as long as they form a majority of all replicas.
 //! - *A round in the old configuration is still running.* Replicas that vote in the new

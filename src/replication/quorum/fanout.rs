@@ -1,6 +1,6 @@
-//! Write fan-out with sloppy quorums (Dynamo §4.6). A payload, either a versioned record or a small
-//! object body, is sent concurrently to all replicas of a partition and to their fallback nodes
-//! until a quorum has it.
+//! Write fan-out with sloppy quorums (Dynamo §4.6). A payload is either a versioned record or a
+//! small object body. It is sent concurrently to all replicas of a partition, and to their fallback
+//! nodes, until a quorum has it.
 //!
 //! # Failure handling
 //! - *A replica is known to be down.* It is skipped, and the next live node in the preference list
@@ -10,8 +10,8 @@
 //! - *A replica does not respond.* A fallback node receives the write after a timeout. If the
 //!   replica responds after all, the hint is delivered redundantly.
 //! - *A fallback node fails.* The next fallback node is tried, until none is left.
-//! - *A replica fails after the quorum is reached.* The fan-out continues in the background,
-//!   including fallback nodes, so a replica that missed an acknowledged write gets a hint.
+//! - *A replica fails after the quorum is reached.* The fan-out continues in the background and
+//!   still uses fallback nodes, so a replica that missed an acknowledged write gets a hint.
 //! - *The gateway crashes before the fan-out ends.* Anti-entropy repairs the replica.
 
 use std::collections::VecDeque;
@@ -38,8 +38,8 @@ pub trait Payload: Send + Sync + 'static {
     /// Additional information in a node's response.
     type Remark: Debug + Send + 'static;
 
-    /// Whether to wait for all responses after the quorum has become unreachable. They may show
-    /// that no node has the write.
+    /// Whether to wait for all responses after the quorum has become unreachable. The remaining
+    /// responses may show that no node has the write.
     const HEARS_ALL: bool;
 
     /// Sends the payload to `node`. If `instead_of` is set, `node` is a fallback and stores the

@@ -2,9 +2,10 @@
 //!
 //! # Failure handling
 //! - *The target has just crashed, and the failure is not detected yet.* A forwarded write is never
-//!   resent, because it could be versioned twice, so the client would wait for seconds and then get
-//!   an unknown outcome. To avoid this, a node that has not responded recently is probed first, and
-//!   the other candidates are probed shortly after. The write goes to the first node that responds.
+//!   resent, because it could be versioned twice. A write to a crashed target would therefore make
+//!   the client wait for seconds and then get an unknown outcome. To avoid this, a node that has
+//!   not responded recently is probed first, and the other candidates are probed shortly after. The
+//!   write goes to the first node that responds.
 //! - *The target crashes while it handles the write.* The outcome of the write is reported as
 //!   unknown.
 
@@ -33,7 +34,7 @@ use super::write::{NewWrite, WriteReceipt};
 
 /// The delay between probes to successive candidates.
 const PROBE_STAGGER: Duration = Duration::from_millis(20);
-/// The maximum time that a write waits for a probe response. After it, the write goes to the
+/// The maximum time that a write waits for a probe response. After this time, the write goes to the
 /// nearest candidate.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -162,8 +163,10 @@ impl QuorumCoordinator {
             }
             CoordinateReply::StaleBucket => Err(ReplicationError::StaleBucket),
             CoordinateReply::Rejected { reason } => Err(ReplicationError::Rejected(reason)),
-            // The target may be the only node with such a high fence, which it raised to regain its
-            // vote. A write that is really too late is rejected by every candidate.
+            // The target rejected the write because of its fence, the time below which it accepts
+            // no client writes. The target may have raised that fence to regain its vote, so other
+            // nodes may have a lower one. A write that is really too late is rejected by every
+            // candidate.
             CoordinateReply::TooLate { reason } => {
                 Ok(WriteAttempt::TryNext(ReplicationError::TooLate(reason)))
             }

@@ -126,7 +126,8 @@ pub struct QuorumCoordinator {
 pub struct CoordinatorParts {
     /// The local replica.
     pub replica: Arc<Replica>,
-    /// The ledger of hints stored on this node. It is also a guard of the local replica.
+    /// The ledger of hints stored on this node. It is also a guard of the local replica, so it can
+    /// reject writes.
     pub kept: Arc<HintLedger>,
     /// The current layout.
     pub layout: Arc<LayoutHolder>,
@@ -236,8 +237,8 @@ impl QuorumCoordinator {
 
     /// Returns the name of the first member that runs a release older than
     /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES).
-    /// While such a member exists, callers must not store anything that it could not read or would
-    /// drop when it rewrites a row.
+    /// While such a member exists, callers must not store anything that the member cannot read, or
+    /// that the member would drop when it rewrites a row.
     ///
     /// # Errors
     /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
@@ -275,9 +276,10 @@ impl QuorumCoordinator {
         self.layout.current().ok_or(ReplicationError::NoLayout)
     }
 
-    /// Returns the time at which a replica that was queried at `sent_at` and has not responded
-    /// counts as down, even if it seems alive. The delay matches the failure detection time of
-    /// gossip. Before then, an empty response from a fallback node does not count toward a quorum.
+    /// Returns the deadline for a replica that was queried at `sent_at`. If the replica has not
+    /// responded by then, it counts as down, even if it seems alive. The delay matches the failure
+    /// detection time of gossip. Before the deadline, an empty response from a fallback node does
+    /// not count toward a quorum.
     pub(in crate::replication) fn unresponsive_at(&self, sent_at: Monotonic) -> Monotonic {
         sent_at + UNRESPONSIVE_TIMEOUT_MAX.min(self.timeouts.answer / 2)
     }

@@ -28,8 +28,8 @@ static READS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLo
     )
 });
 
-/// The successive delays for which a read of a strong row waits for in-flight writes to reach all
-/// replicas.
+/// The delays between the attempts to read a row at consistency level `strong`. They give in-flight
+/// writes time to reach all replicas.
 const CONFLICT_RETRY_DELAYS: [Duration; 3] =
     [Duration::from_millis(2), Duration::from_millis(8), Duration::from_millis(30)];
 

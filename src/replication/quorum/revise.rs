@@ -7,10 +7,12 @@
 //!
 //! # Invariants
 //! 1. A revision is sent as a repair, so it cannot recreate a record whose tombstone was purged.
-//! 2. A revision is durable on one replica before that replica's fence passes the start time of the
-//!    work. Orphan detection relies on this for the extents that a revision introduces.
-//! 3. Two concurrent revisions of one write have the same order, and all replicas keep the same
-//!    one. A caller that depends on its revision must read the record again.
+//! 2. A revision is durable on one replica before that replica's fence passes the time at which
+//!    work on the revision began. The fence is the time below which a replica rejects client
+//!    writes. Garbage collection relies on this invariant when it checks whether a revision's new
+//!    extents are orphaned.
+//! 3. Two concurrent revisions of one write have the same sort position, and all replicas keep the
+//!    same one. A caller that depends on its revision must read the record again.
 
 use futures_util::future::join_all;
 
@@ -25,9 +27,9 @@ use super::level::Level;
 use super::plan::ReplicaPlan;
 
 impl QuorumCoordinator {
-    /// Stores `record`, a changed copy of a record that was just read, as a revision of the
-    /// original write. This node must be one of the `n` replicas of `row`, and the record must have
-    /// no inline bytes. `begun` must precede the first byte of any extent that the revision
+    /// Stores `record` as a revision of the original write. `record` is a changed copy of a record
+    /// that was just read. This node must be one of the `n` replicas of `row`, and the record must
+    /// have no inline bytes. `begun` must precede the first byte of any extent that the revision
     /// introduces.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 //!
 //! The coordinator requests a fraction of the page from each slice, and requests more from slices
 //! that run out. For each slice, one replica sends records and the rest of the quorum sends
-//! digests. If they differ on a key, that key is read individually before it is returned or
+//! digests. If the replicas differ on a key, that key is read individually before it is returned or
 //! omitted. A run of tombstones is compared with a single digest.
 
 use std::collections::{BTreeMap, BTreeSet};

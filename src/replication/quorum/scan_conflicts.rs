@@ -55,7 +55,8 @@ impl PageScan<'_> {
     }
 
     /// Determines whether any key under a common prefix is live. This is needed when the replicas
-    /// report different witnesses for the prefix.
+    /// report different witnesses for the prefix. A witness is a replica's first live row under the
+    /// prefix.
     pub(super) async fn resolve_prefix(
         &self,
         routing: &Bytes,

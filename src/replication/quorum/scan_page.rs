@@ -114,8 +114,9 @@ pub(super) fn lagging_slices(slices: &[&SliceProgress], max: usize, limit: usize
     if found > max || buffered_bytes > BUFFERED_BYTES_MAX {
         return Vec::new();
     }
-    // Select the slice that is furthest behind, and also those close to it, which would block the
-    // page next. A slice that already has enough entries to fill the page never blocks it.
+    // Select the slice that is furthest behind. Also select the slices that are close to it,
+    // because they would block the page next. A slice that already has enough entries to fill the
+    // page never blocks the page.
     let enough = (max + 1 - found).min(limit.div_ceil(4));
     let is_behind = |slice: &SliceProgress| slice.from.is_some() && slice.ahead(bound) < enough;
     (0..slices.len()).filter(|&index| is_behind(slices[index])).collect()

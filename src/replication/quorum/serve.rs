@@ -148,8 +148,8 @@ impl QuorumCoordinator {
         let (table, partition) = (write.row.table, write.partition);
         let written = self.replica.write(write).await;
         // If this replica held data that the write lacked, schedule a repair to spread it. A newer
-        // version needs no repair, because the coordinator learns of it and assigns a higher
-        // version.
+        // version needs no repair, because the coordinator learns of that version and assigns a
+        // higher version.
         let has_unshared_data = |result: &WriteResult| result.knew_more && result.newer.is_none();
         if written.as_ref().is_ok_and(has_unshared_data) {
             self.diverged.mark(partition);

@@ -194,10 +194,11 @@ impl QuorumCoordinator {
     /// Assigns the version locally, then sends the record to all other replicas concurrently.
     /// Returns when the quorum is reached, and finishes the remaining requests in the background.
     ///
-    /// A replica that missed the last write to a key and has a slow clock may assign a version
-    /// below that write. The two quorums overlap in a replica that reports the newer version, and
-    /// the write is then versioned again above it. Any version that is still newer after that
-    /// belongs to a concurrent write and may win.
+    /// A replica with a slow clock may have missed the previous write to a key, and may then assign
+    /// the new write a lower version. The quorums of the two writes overlap in a replica, which
+    /// reports the higher version. The new write is then assigned another version above the
+    /// reported one. Any version that is still newer after that belongs to a concurrent write and
+    /// may win.
     pub(super) async fn coordinate_write(
         &self,
         plan: &ReplicaPlan,
@@ -353,8 +354,9 @@ impl QuorumCoordinator {
     }
 
     /// Assigns the version and commits in a separate task. A client disconnect drops the request
-    /// future, and cancelling a commit after its dot was exposed would retire the actors of all
-    /// keys. If the request is dropped before the version is assigned, the write is abandoned,
+    /// future, and must not cancel the commit. If a commit were cancelled after its dot (the
+    /// write's unique ID) was exposed, this node would have to retire its version vector actors for
+    /// all keys. If the request is dropped before the version is assigned, the write is abandoned,
     /// because the client may have written again.
     fn spawn_local_write(
         &self,

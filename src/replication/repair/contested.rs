@@ -1,5 +1,6 @@
-//! Resolution of contested rows. When a promise or a fence blocks the value that other replicas
-//! hold, a new Paxos round rewrites the row.
+//! Resolution of contested rows. A row is contested if this node cannot accept the value that other
+//! replicas hold, because of a Paxos promise or the partition's fence. A new Paxos round then
+//! rewrites the row.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Repair of corrupt local rows, and a scrubber that finds corrupt client data in rows before a
-//! client reads it.
+//! Repair of corrupt local rows, and a scrubber that finds corrupt rows before a client reads them.
 //!
 //! # Failure handling
 //! - *Another replica has the same record.* Its inline bytes replace the local ones.
@@ -7,19 +6,19 @@
 //! - *A replica is unreachable.* It may be the only one with the data, so the local row stays
 //!   unreadable and the repair is retried.
 //! - *A replica is being rebuilt.* The repair does not wait for that rebuild, because the rebuild
-//!   waits for this node. The data that the replica already holds is valid, and no other node can
-//!   supply what it lost.
+//!   waits for this node. The data that the rebuilding replica already holds is valid, and no other
+//!   node can supply what that replica lost.
 //! - *All replicas respond, and none has this record or a newer one.* The write reached only this
 //!   disk and is lost. No quorum acknowledged it. Its record would permanently shadow the readable
-//!   value on every replica, so the row is erased, an error is logged, and anti-entropy restores
-//!   the other replicas' row.
+//!   value on every replica, so this node erases the row and logs an error. Anti-entropy then
+//!   restores the row from the other replicas.
 //! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
-//!   replicas, so it is not erased until it must have arrived.
+//!   replicas, so it is not erased until the maximum time in flight has passed.
 //! - *There is no other replica (replication factor 1).* The row remains, and reads report the
 //!   corruption.
-//! - *The record itself cannot be decoded.* Another replica's record replaces it if that record
-//!   covers all its writes or has the same or a higher ballot. Otherwise the record remains,
-//!   because erasing it could lose unknown data.
+//! - *The record itself cannot be decoded.* Another replica's record replaces it if the replacement
+//!   covers all writes in the corrupt record, or has the same or a higher ballot. Otherwise the
+//!   corrupt record remains, because erasing it could lose unknown data.
 
 use std::time::Duration;
 
@@ -76,8 +75,8 @@ const SCRUBBED_TABLES: [(TableId, Family, ReadDetail); 4] = [
     (TableId::Registers, Family::Registers, ReadDetail::Record),
 ];
 
-/// The scrub interval divided by this number is the delay before the first scrub. Many nodes
-/// restart before a full interval has elapsed.
+/// The scrub interval divided by this number is the delay before the first scrub. The first scrub
+/// runs early because many nodes restart before a full interval has elapsed.
 const FIRST_SCRUB_DIVISOR: u32 = 16;
 
 /// The number of rows per scrub page. The scrubber sleeps for at least `PAGE_PAUSE` after each

@@ -1,5 +1,5 @@
-//! The durable record of the assignments for which this node's replicas have caught up. It covers
-//! assignments that began after the first layout.
+//! The durable record of which local replicas have caught up since they were assigned to this node.
+//! It covers assignments that began after the first layout.
 //!
 //! A newly assigned replica stores writes, but does not count toward quorums until it has merged
 //! the previous replicas (see [`reconfiguration`](crate::reconfiguration)). The catch-up is
@@ -37,8 +37,8 @@ pub struct CatchUpState {
     /// The layout version at which this node rejoined after a wipe, or 0. `RebuildTracker` covers
     /// the assignments up to that version.
     rejoin_version: AtomicU64,
-    /// The latest layout version for which all writes accepted under earlier versions are
-    /// committed.
+    /// A layout version such that all writes accepted under earlier versions are committed. It is
+    /// the latest version for which this is known.
     settled: AtomicU64,
 }
 

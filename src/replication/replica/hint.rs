@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(HintRow::decode(&stored).unwrap(), expected);
     }
 
-    /// Returns the batch that a write started at `begun` adds for the target replica of `hint_key`.
+    /// Returns the batch that stores the hint `hint_key` for a write that started at `begun`.
     fn hint_batch(rows: &Rows, hint_key: &HintKey, begun: HybridTime) -> Batch {
         let (target, empty) = (hint_key.target, Bytes::new());
         let write = RowWrite {

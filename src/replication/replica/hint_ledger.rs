@@ -100,7 +100,7 @@ pub struct HintLedger {
 #[derive(Debug, Default)]
 struct HintTotals {
     by_target: BTreeMap<NodeId, HintStats>,
-    /// The hints added since the last count started, which that count may have missed.
+    /// The hints that were added after the last count started. That count may have missed them.
     recent: BTreeMap<NodeId, HintStats>,
 }
 
@@ -137,8 +137,8 @@ impl HintLedger {
         self.totals.lock().by_target.clone()
     }
 
-    /// Starts a count. The count must include all hints added so far, and hints added from now on
-    /// are added to its result. Only one count may run at a time.
+    /// Starts a count. The count must include all hints that exist so far. The ledger adds any
+    /// later hints to the result of the count. Only one count may run at a time.
     pub(in crate::replication) fn begin_count(&self) {
         self.totals.lock().recent.clear();
     }

@@ -121,7 +121,8 @@ pub(in crate::replication) fn supersedes_corrupt<R: Record>(local: &[u8], corrup
     is_valid && seen.iter().all(|(actor, counter)| local.version().seen.counter(actor) >= counter)
 }
 
-/// Encodes `record`, reusing the bytes of the first copy that differs from it only in the version.
+/// Encodes `record`. If any copy differs from `record` only in the version, reuses the bytes of the
+/// first such copy.
 pub(in crate::replication) fn encode_preserving<R: Record>(
     record: &R,
     copies: &[&EncodedRecord<'_, R>],

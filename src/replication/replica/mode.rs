@@ -1,15 +1,16 @@
 //! The replication mode of a row, which is either Paxos or last-write-wins. A bucket's consistency
-//! level can change, and members learn of the change at different times.
+//! level can change, and members learn of the change at different times. Each such change starts a
+//! new bucket epoch.
 //!
 //! # Failure handling
 //! - *A last-write-wins write is in flight when its bucket becomes strong.* Replicas that have
-//!   promised or accepted a ballot in the new bucket epoch reject the write, because that round
-//!   would not see it.
-//! - *A bucket stops being strong while clocks are skewed.* Its last-write-wins writes have a later
-//!   bucket epoch than all of its Paxos rounds (see `catalog`), so they win regardless of their
-//!   timestamps.
-//! - *A value decided by Paxos reaches a replica after that change.* The value is merged like any
-//!   other write, because Paxos no longer resolves rows in that bucket.
+//!   promised or accepted a ballot in the new bucket epoch reject the write, because the Paxos
+//!   round with that ballot would not see the write.
+//! - *A bucket stops being strong while clocks are skewed.* The bucket's new last-write-wins writes
+//!   have a later bucket epoch than all of its Paxos rounds (see `catalog`), so these writes win
+//!   regardless of their timestamps.
+//! - *A value decided by Paxos reaches a replica after the bucket has stopped being strong.* The
+//!   value is merged like any other write, because Paxos no longer resolves rows in that bucket.
 //! - *A member has not learned that a bucket became strong.* The member treats a value from a later
 //!   bucket epoch as a Paxos accept, so it breaks no promise.
 //! - *A strong bucket was changed, and one replica holds a write from before the change.* A later

@@ -1,5 +1,6 @@
 //! The node context, which holds this node's identity, hybrid logical clock (HLC) and actors, and
-//! assigns versions to writes.
+//! assigns versions to writes. An actor is the identity under which this node counts its writes in
+//! a version vector. A retired actor is never used again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,8 +80,8 @@ impl NodeContext {
     /// supersedes `current`, the local version, and `above`, a version known to exist on another
     /// replica. Its bucket epoch is at least `min_era`.
     ///
-    /// Also returns this node's HLC time, which a record timestamped in the future does not
-    /// advance.
+    /// Also returns this node's HLC time. A record with a future timestamp does not advance that
+    /// time.
     pub(crate) fn assign_version(
         &self,
         (table, row): (TableId, u64),
@@ -117,8 +118,8 @@ impl NodeContext {
             false => self.actors_for(table).actor(row, current.map(|version| &version.seen)),
         };
         let mut version = Version::succeed(base.as_ref(), actor, stamp, era);
-        // A write that lost to a newer version is versioned again. The local record is then its
-        // first attempt.
+        // A write that lost to a newer version is versioned again. In that case, the local record
+        // is the first attempt of the same write.
         let attempt = current.filter(|current| current.stamp.node == self.node);
         version.repeats = attempt
             .filter(|current| above.is_some_and(|above| above.order() > current.order()))
@@ -203,8 +204,9 @@ impl NodeContext {
         )))
     }
 
-    /// Returns the milliseconds elapsed on this node's clock since `peer_timestamp`. The result is
-    /// corrected for a peer whose clock is so far behind that its HLC does not follow this node's.
+    /// Returns the milliseconds elapsed on this node's clock since `peer_timestamp`. If the peer's
+    /// clock is so far behind that its HLC does not follow this node's HLC, the result is corrected
+    /// for the offset.
     pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
         let ahead = self.clocks.ahead(peer, self.clock.monotonic()).unwrap_or(0);
         let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
@@ -249,7 +251,7 @@ impl NodeContext {
     }
 
     /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
-    /// unless the HLC is still far ahead because the wall clock once was.
+    /// unless a wall clock that was once fast has left the HLC far ahead.
     pub(crate) fn date(&self) -> HybridTime {
         let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
         let ahead = now.millis().saturating_sub(wall.millis());
@@ -260,9 +262,9 @@ impl NodeContext {
     }
 
     /// Returns the start time for an operation whose data other nodes may reference. This is
-    /// [`NodeContext::date`], but no earlier than the peers' timestamps, because fences that were
-    /// raised while the clocks were ahead are also ahead. A node that has received no peer
-    /// timestamp uses its HLC for the same reason.
+    /// [`NodeContext::date`], but no earlier than the peers' timestamps. The lower bound is needed
+    /// because a fence that was raised while the clocks were ahead stays ahead. A node that has
+    /// received no peer timestamp uses its HLC for the same reason.
     pub(crate) fn start_time(&self) -> HybridTime {
         match HybridTime(self.peer_time.load(Ordering::Relaxed)) {
             HybridTime(0) => self.now(),

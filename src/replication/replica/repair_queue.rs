@@ -22,8 +22,9 @@ const QUEUE_LENGTH_MAX: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ContestedRow {
     pub(crate) partition: Partition,
-    /// The replication factor of the row. A replica that rejected the only record it received has
-    /// no other source for this number, and would otherwise contact the wrong replicas.
+    /// The replication factor of the row. If this node rejected the only record that it received,
+    /// it has no stored row from which to read the factor. Without this field, it would contact the
+    /// wrong replicas.
     pub(crate) n: u8,
     /// The tombstone to write if a majority of the replicas has no value.
     pub(crate) tombstone: Bytes,

@@ -17,8 +17,9 @@ pub struct ReplicaSet {
     nodes: PreferenceList,
     placement: Placement,
     /// Incoming and outgoing replicas, each with its future or former position in the preference
-    /// list. They exchange data with the current replicas, although they currently replicate fewer
-    /// rows or none. Outgoing replicas are those from before the last reassignment.
+    /// list. They exchange data with the current replicas, although they now replicate fewer rows
+    /// than in that position, or no rows. Outgoing replicas are those from before the last
+    /// reassignment.
     transitional: Vec<(NodeId, usize)>,
 }
 

@@ -269,8 +269,8 @@ impl<'a> SliceScanner<'a> {
             });
             return crate::store::next_prefix(&seek).map_or(Visit::Stop, Visit::Seek);
         }
-        // Omit the records of tombstones, which no caller needs. A response with records then ends
-        // no earlier among tombstones than a response with digests.
+        // Omit the records of tombstones, which no caller needs. Tombstones then fill a response
+        // with records no faster than they fill a response with digests.
         let includes_record = self.scan.want != ReadDetail::Digest && !deleted;
         // If a live row comes without its record, the coordinator reads the row separately and gets
         // it from another replica.

@@ -69,8 +69,8 @@ impl LocalStatus {
             }
         };
         let electorates = VoterState::open(rows.clone(), memory).await?;
-        // The check for a rolled-back data directory is unnecessary on a first start, which has no
-        // votes to forget, and on a wiped node, which cannot vote.
+        // Two cases need no check for a rolled-back data directory. A node on its first start has
+        // no votes to forget, and a wiped node cannot vote.
         if context.boot > 1 && directory == DataDirectoryState::Whole {
             electorates.doubt();
         }

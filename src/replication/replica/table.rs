@@ -127,7 +127,8 @@ impl TableId {
         }
     }
 
-    /// Returns whether records embed client data, whose corruption makes them unreadable.
+    /// Returns whether records embed client data. If that data is corrupt, the record is
+    /// unreadable.
     #[must_use]
     pub const fn has_bytes_within(self) -> bool {
         matches!(self, Self::Kv | Self::Registers | Self::Versions)
@@ -160,9 +161,9 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     /// Sets the version.
     fn set_version(&mut self, version: Version);
 
-    /// Returns the revision, which orders copies of one write that maintenance has changed in
-    /// place, for example by a key rewrap. The copy with the highest revision wins a merge. All
-    /// revisions of a write must look the same to clients.
+    /// Returns the revision number, which orders the copies of one write. It rises when
+    /// maintenance, such as a key rewrap, changes the record in place. The copy with the highest
+    /// revision wins a merge. All revisions of a write must look the same to clients.
     fn revision(&self) -> u32 {
         0
     }
@@ -231,7 +232,8 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     }
 
     /// Returns whether the record carries client data, such as object bytes or a value. Records
-    /// that only change a key's state do not, so deletes succeed even when the disk is full.
+    /// that only change a key's state carry no client data, so deletes succeed even when the disk
+    /// is full.
     fn brings_bytes(&self) -> bool {
         !self.is_tombstone()
     }
@@ -256,8 +258,9 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         self
     }
 
-    /// Returns whether a corrupt stored record also contained this record's siblings at or below
-    /// the purge watermark, as far as its readable parts show.
+    /// Returns whether a corrupt stored record also contained those siblings of this record that
+    /// are at or below the purge watermark. Only the readable parts of the corrupt record count as
+    /// evidence.
     fn stood_in(&self, _corrupt: &[u8], _watermark: HybridTime) -> bool {
         false
     }
@@ -271,7 +274,7 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         None
     }
 
-    /// Returns whether ordinary scans skip this live record, as they do an S3 delete marker.
+    /// Returns whether ordinary scans skip this live record, as they skip an S3 delete marker.
     fn is_hidden(&self) -> bool {
         false
     }

@@ -1,9 +1,9 @@
 //! A cache of tombstone spans that earlier scans have visited, which lets later scans skip them.
 //!
-//! A span starts at a row where no tombstone run is open, and it contains only rows that produce no
-//! item of their own. It ends with one run, or with no run if all its rows are within common
-//! prefixes. Skipping a span gives exactly the same result as visiting it, so replicas agree
-//! regardless of what each has cached.
+//! A scan summarizes consecutive tombstones as one item, called a run. A span is a sequence of rows
+//! that produce no scan item of their own, and it starts at a row where no run is open. A span ends
+//! with one run, or with no run if all its rows are within common prefixes. Skipping a span gives
+//! exactly the same result as visiting it, so replicas agree regardless of what each has cached.
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -37,8 +37,8 @@ pub struct Version {
     /// shows which writes the writer knew of.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub context: Option<VersionVector>,
-    /// The dot of an earlier attempt of the same client request. That attempt lost to a newer write
-    /// that the versioning replica did not have.
+    /// The dot of an earlier attempt of the same client request. That attempt lost to a newer
+    /// write, which was missing on the replica that assigned the version.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<Dot>,
     /// The operations that produced the contents, if Paxos decided them. In that case `era`,
@@ -167,8 +167,8 @@ impl Version {
         origin.map_or(self.dot, |origin| Dot { counter: origin.serial, ..self.dot })
     }
 
-    /// Returns the key that orders writes to one row. The dot distinguishes writes to which a node
-    /// gave the same timestamp before and after a crash.
+    /// Returns the key that orders writes to one row. A node may assign the same timestamp before
+    /// and after a crash, and the dot distinguishes such writes.
     #[must_use]
     pub const fn order(&self) -> VersionOrder {
         (self.era, self.stamp, self.dot)

@@ -7,20 +7,21 @@
 //!    watermark until it receives one from a replica.
 //! 2. When [`Watermarks::raise_fence`] returns, every write admitted below the fence is durable, so
 //!    any exchange that starts later sees it.
-//! 3. A replica with purge watermark F holds no value timestamped at or below F that a purged
-//!    tombstone had deleted. A replica raises its watermark only after all replicas were verified
-//!    to be in sync up to F, or after a complete exchange with a replica that already has that
-//!    watermark.
+//! 3. If a replica has purge watermark F, none of its values at or below F was deleted by a
+//!    tombstone that has been purged. A replica raises its watermark only after all replicas were
+//!    verified to be in sync up to F, or after a complete exchange with a replica that already has
+//!    that watermark.
 //!
 //! # Failure handling
-//! - *A replica that has been down since before a delete returns.* Nothing is purged while that
-//!   replica is a member, because verification requires it.
+//! - *A replica misses a delete while it is down, and then returns.* Nothing is purged while that
+//!   replica is down and still a member, because a purge requires every replica to be verified in
+//!   sync.
 //! - *A hint from before a delete is delivered late.* Its timestamp is at or below the watermark
 //!   and the key has no record, so the hint is acknowledged but not stored. A hint that old cannot
 //!   hold an undelivered write, because every member first rejects client writes below the fence
 //!   and then reports its oldest hint.
-//! - *An old disk is restored.* Its watermark is lower than those of the other replicas. If a
-//!   row on that disk is below a peer's watermark and the peer lacks it, the exchange erases the
+//! - *An old disk is restored.* Its watermark is lower than those of the other replicas. If a row
+//!   on that disk is below a peer's watermark and the peer lacks the row, the exchange erases the
 //!   row instead of spreading it.
 //! - *A client writes to a key on the old disk before that exchange.* The write carries the old
 //!   siblings. The other replicas drop the same siblings that they would drop from a repair.
@@ -31,17 +32,16 @@
 //! - *An old disk holds a value whose tombstone was purged, and the key has been written again.*
 //!   The new version vector does not cover the old value, so a merge would keep both as siblings.
 //!   The merge therefore drops any sibling that is at or below the watermark and absent locally.
-//! - *A wiped replica is rebuilt.* It receives records below the watermark too. They are accepted
-//!   because they come from a replica whose watermark is at least as high, which shows that they
-//!   survived the purge.
+//! - *A wiped replica is rebuilt.* It also receives and accepts records below the watermark. The
+//!   sender's watermark is at least as high, which shows that these records survived the purge.
 //! - *The node that drives a purge crashes after only one replica has purged.* The second replica
 //!   adopts the first replica's watermark in their next exchange.
 //! - *A node loses its data directory, including its fences.* It could accept a write that all
 //!   other replicas reject as too old, and then spread it. It therefore rejects every request that
 //!   started before it rejoined. Any data that it has already received for an unreachable replica
 //!   is delivered to that replica.
-//! - *A former replica is assigned the partition again.* It has dropped its rows, so with its old
-//!   watermark the other replicas would treat the missing rows as deleted. It therefore starts
+//! - *A former replica is assigned the partition again.* It has dropped its rows. If it kept its
+//!   old watermark, the other replicas would treat the missing rows as deleted. It therefore starts
 //!   without a watermark.
 //! - *A node's clock is behind the watermark.* No replica would accept the versions that it
 //!   assigns, so it rejects both the fence and new writes.
@@ -279,9 +279,9 @@ impl Guard for Watermarks {
                 let reason = "it started before the partition's write fence";
                 return Err(ReplicationError::TooLate(reason.to_owned()));
             }
-            // A record versioned by another node includes all of that node's siblings, which may
-            // come from an old disk, so it must be filtered. A fallback node has no replica and
-            // cannot tell which siblings were purged.
+            // A record that another node versioned includes all of that node's siblings. They may
+            // come from an old disk, so purged siblings must be filtered out. A fallback node has
+            // no replica and cannot tell which siblings were purged.
             let is_versioned_elsewhere =
                 incoming.stamp.is_some() && matches!(incoming.purpose, WritePurpose::Client { .. });
             if late || !is_versioned_elsewhere {

@@ -17,8 +17,8 @@ use super::message::{RepairOperation, RepairReply};
 use super::service::{Repair, unexpected};
 
 impl Repair {
-    /// Merges previous replicas of a partition until they suffice for every factor in
-    /// `replication_factors`, and returns whether they do. If it returns false, the caller should
+    /// Merges the data of a partition's previous replicas. Returns true once enough replicas are
+    /// merged for every factor in `replication_factors`. If the result is false, the caller should
     /// retry: a replica may be down, or a row may need a Paxos round first.
     ///
     /// # Errors
@@ -55,8 +55,8 @@ impl Repair {
                 }
             }
         }
-        // Weaker than the model: data that only abandoned nodes held is lost, so merging all other
-        // previous replicas is enough.
+        // This rule is weaker than the rule in the model checker. Data that only abandoned nodes
+        // held is lost, so merging all other previous replicas is enough.
         let abandoned = &layout.course().lost;
         let is_merged_or_lost = |assignment: &LayoutAssignment| {
             let is_lost = abandoned.contains(&assignment.node) && !self.is_up(assignment.node);
@@ -66,8 +66,8 @@ impl Repair {
         Ok(has_enough_sources(&assignments, &merged, me) || has_all_available)
     }
 
-    /// Merges one replica's rows and promises. Returns false if that replica does not count, or if
-    /// a row needs a Paxos round first.
+    /// Merges one replica's rows and promises. Returns false if that replica does not count toward
+    /// quorums, or if a row needs a Paxos round first.
     async fn merge_replica(
         &self,
         partition: Partition,
@@ -79,7 +79,8 @@ impl Repair {
     }
 
     /// Merges a peer's promises for a partition, or for the tables that every member stores.
-    /// Returns false if the peer's replica does not count, or if a row must be rewritten first.
+    /// Returns false if the peer's replica does not count toward quorums, or if a row must be
+    /// rewritten first.
     ///
     /// # Errors
     /// Returns an error if the peer does not respond or local storage fails.

@@ -1,11 +1,11 @@
 //! Handoff of non-owned rows. A node sends the rows to their replicas and then deletes them
-//! locally. The rows belong to a partition that the node has left, or that it copied for a plan
-//! that has since changed.
+//! locally. A non-owned row belongs to a partition that the node does not replicate. The node has
+//! either left that partition, or copied it for a rebalance plan that has since changed.
 //!
 //! # Failure handling
 //! - *A replica is down.* The row stays until all replicas have the row and its bytes.
-//! - *A replica has just lost a disk.* Until it has flagged all extents of that disk, its rows do
-//!   not prove that it has their bytes.
+//! - *A replica has just lost a disk.* Until the replica has flagged all extents of that disk as
+//!   missing, it may hold a row without holding the row's bytes.
 //! - *The row also has a hint for a replica that was down.* The row is deleted together with its
 //!   last hint.
 //! - *The replicas purged the row long ago.* They acknowledge the row without storing it.
@@ -225,9 +225,11 @@ fn may_drop_row(
     let replicas: BTreeSet<NodeId> =
         assignments.owners.iter().map(|assignment| assignment.node).collect();
     let merged_by = lacking.map_or_else(|| replicas.clone(), |lacking| &replicas - lacking);
-    // Weaker than the model: this assumes that every replica counts. Only the regular handoff waits
-    // for that before it starts; the final sweep of a leaving node does not.
+    // This check is weaker than the model checker's, because it assumes that every replica counts
+    // toward quorums. The regular handoff waits for that condition before it starts, but the final
+    // sweep of a leaving node does not wait.
     let counting = &replicas;
-    // Stricter than the model: a majority is not enough, because all replicas must have the row.
+    // This check is stricter than the model checker's: all replicas must have the row, not only a
+    // majority.
     may_drop_replica(assignments, node, counting, &merged_by) && merged_by == replicas
 }

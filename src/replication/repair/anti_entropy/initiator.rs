@@ -130,7 +130,7 @@ impl Repair {
             return Err(unexpected(&reply));
         };
         if self.purged(partition) != local_watermark {
-            // The watermark sent to the peer no longer matches the roots that it compared.
+            // The watermark sent to the peer no longer matches the roots that the peer compared.
             return Err(unavailable(
                 "this node purged the partition during the exchange".to_owned(),
             ));
@@ -215,9 +215,9 @@ impl ExchangeSession<'_> {
             .ok_or_else(|| unavailable("the peer sent malformed Merkle leaves".to_owned()))
     }
 
-    /// Returns whether one side's sums are wrong, given that these leaves differed but their rows
-    /// did not. A leaf that has changed since is no evidence, because the two sides may have read
-    /// it before and after the same write.
+    /// Returns whether one side's Merkle leaf sums are wrong, given that these leaves differed but
+    /// their rows did not. A leaf that has changed since the comparison proves nothing, because the
+    /// two sides may have read it before and after the same write.
     async fn are_sums_wrong(
         &self,
         tree: TreeId,

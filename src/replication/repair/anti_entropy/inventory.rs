@@ -123,7 +123,7 @@ impl Inventory {
         let mut latest: BTreeMap<Partition, PartitionReport> = BTreeMap::new();
         let mut missing: BTreeMap<Partition, u64> = BTreeMap::new();
         // A node that has just started may record a partial verification that is newer than the
-        // other replicas' full one.
+        // other replicas' full verification.
         let mut full_verifications: BTreeMap<(Partition, u8), Option<HybridTime>> = BTreeMap::new();
         let mut responded = BTreeSet::new();
         let mut nodes = BTreeMap::new();

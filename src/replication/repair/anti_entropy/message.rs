@@ -78,8 +78,8 @@ pub(crate) enum RepairOperation {
     Records { tree: TreeId, keys: Vec<Bytes> },
     /// Merges these records. The attachment holds their inline bytes.
     Push { rows: Vec<HandoffRow> },
-    /// Erases these rows, which the sender has purged: it lacks them, and they are at or below its
-    /// watermark.
+    /// Erases these rows because the sender has purged them. A row counts as purged if the sender
+    /// lacks it and its timestamp is at or below the sender's purge watermark.
     #[serde(rename = "Outlived")]
     ErasePurged { tree: TreeId, rows: Vec<(Bytes, ByteArray<16>)> },
     /// Recomputes this tree, because its leaves differ from the sender's although its rows do not.

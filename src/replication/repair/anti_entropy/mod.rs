@@ -21,12 +21,13 @@
 //! - *A replica crashes during an exchange.* Records that were merged stay merged. The exchange is
 //!   incomplete, so the round verifies fewer replicas and is retried with exponential backoff.
 //! - *The leaves differ but the rows do not.* Either a write was in flight when one side read its
-//!   leaves, or a sum is wrong. If the leaf has not been written since, both sides recompute it. A
-//!   leaf that is written constantly is recomputed when it becomes idle, and until then every
-//!   exchange compares its rows.
+//!   leaves, or a sum is wrong. If the leaf has not been written since it was read, both sides
+//!   recompute it. A leaf that is written constantly is recomputed when it becomes idle, and until
+//!   then every exchange compares its rows.
 //! - *Both sides have the same wrong leaves.* Each node recomputes its leaves after it starts.
-//! - *A disk was written by a release without Merkle leaves.* A marker is then missing, so the node
-//!   computes all leaves and rejects exchanges until it has finished.
+//! - *A disk was written by a release without Merkle leaves.* The marker that records a completed
+//!   build of the leaves is then missing, so the node computes all leaves and rejects exchanges
+//!   until it has finished.
 //! - *A row's data is missing on both replicas.* Their roots match, but each replica also counts
 //!   such rows, and a partition with any such row is not verified.
 //! - *A local row is corrupt.* The row is skipped and the exchange is incomplete. The peer's copy

@@ -1,6 +1,6 @@
-//! Tracking of the open exchanges that peers have started with this node, with each peer's purge
-//! watermark at the start. The watermark is stored per exchange, because a peer may run two
-//! exchanges at once and may purge again before they end.
+//! Tracking of the open anti-entropy exchanges that peers have started with this node. Each entry
+//! holds the peer's purge watermark at the start of the exchange. The watermark is stored per
+//! exchange, because a peer may run two exchanges at once and may purge again before they end.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -43,8 +43,8 @@ impl OpenExchanges {
     }
 
     /// Ends an exchange and returns the watermark from its start, or `None` if the exchange is
-    /// unknown. Peers on an older release send no exchange ID. Their oldest exchange is ended,
-    /// which has the lowest watermark.
+    /// unknown. Peers on an older release send no exchange ID. For such a peer, this ends the
+    /// oldest exchange, because that exchange has the lowest watermark.
     pub(super) fn end(
         &mut self,
         key: (Partition, NodeId),

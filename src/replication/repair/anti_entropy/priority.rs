@@ -10,7 +10,7 @@ use crate::ring::Partition;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
-/// The verification state of a partition whose repair this node drives.
+/// The verification state of a partition for which this node runs the repair rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Redundancy {
     /// The number of replicas that were last verified to be in sync.

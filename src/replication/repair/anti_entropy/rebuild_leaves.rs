@@ -90,9 +90,9 @@ impl Repair {
         }
     }
 
-    /// Builds all leaves if they were never built. Any failure is then an error, because no
-    /// exchange may run without them. If the leaves exist, checks as many as possible. A node
-    /// without a layout has no rows to check.
+    /// Builds all leaves if they were never built. Any failure during that build is an error,
+    /// because no exchange may run without the leaves. If the leaves exist, checks as many as
+    /// possible. A node without a layout has no rows to check.
     pub(super) async fn build_or_check_leaves(self: Arc<Self>) -> Result<(), ReplicationError> {
         let upgrade = !self.built.load(Ordering::Acquire);
         if let Ok(layout) = self.coordinator.layout() {

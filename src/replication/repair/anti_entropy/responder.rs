@@ -200,8 +200,8 @@ impl Repair {
                 without_attachment(RepairReply::Fenced { oldest })
             }
             RepairOperation::Purge { purge } => {
-                // If this node has restarted since the fence, the exchanges may have compared a
-                // different disk.
+                // If this node has restarted since it raised the fence, the exchanges may have
+                // compared a different disk.
                 let fenced = self.fenced.lock().get(&scope.partition).copied();
                 if fenced < Some(purge) && !is_planted(Mutation::PurgeUnseen) {
                     let reason = "this node has restarted since the repair round raised its fence"

@@ -21,8 +21,8 @@ use super::priority::RoundOutcome;
 use super::service::{PartitionScope, Repair, unavailable, unexpected};
 use super::verification::{Verification, all_pairs_exchanged, in_sync_replicas};
 
-/// The timeout for an exchange between two other replicas. After it, the round continues without
-/// that exchange, and the rows already transferred are retained.
+/// The timeout for an exchange between two other replicas. After the timeout, the round continues
+/// without that exchange, and the rows already transferred are retained.
 const DELEGATED_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The combined results of a round's exchanges.
@@ -65,8 +65,8 @@ impl Repair {
     }
 
     /// Returns the current time for verifications and fences. The HLC stays ahead after a fast wall
-    /// clock is corrected, and a verification with such a time would look recent for hours, so the
-    /// wall clock is used in that case.
+    /// clock is corrected, and a verification with such a time would look recent for hours. In that
+    /// case, this function returns the wall-clock time instead.
     pub fn present(&self) -> HybridTime {
         let now = self.context().now();
         match self.is_in_future(now) {
@@ -135,7 +135,8 @@ impl Repair {
 
     /// Raises the fence if a purge is due, which is the first step of the purge. The replicas are
     /// synchronized first, so that a replica that was down for longer than the purge lag catches
-    /// up. Once a strong row is below the fence, repairing it requires a Paxos round of its own.
+    /// up. The order matters because each Paxos-decided row below the fence can be repaired only by
+    /// a separate Paxos round.
     async fn sync_and_fence(
         &self,
         scope: &PartitionScope,
@@ -308,7 +309,8 @@ impl Repair {
     }
 
     /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
-    /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it.
+    /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it to
+    /// rise before they can be freed.
     async fn purge_fence_if_due(
         &self,
         partition: Partition,

@@ -77,8 +77,8 @@ impl Repair {
         NextStep::called(&self.wake).within(POLL_INTERVAL)
     }
 
-    /// Returns the partitions whose repair rounds this node drives, which are those where it is the
-    /// first live replica.
+    /// Returns the partitions for which this node runs the repair rounds. A node runs the rounds of
+    /// a partition if it is the first live replica.
     fn driven_partitions<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
         let replication_factor = self.max_replication_factor();
         layout.partitions().iter().filter(move |partition| {
@@ -94,8 +94,8 @@ impl Repair {
 
     fn redundancy(&self, partition: Partition, now_millis: u64) -> Redundancy {
         let age = |at: HybridTime| Duration::from_millis(now_millis.saturating_sub(at.millis()));
-        // Another replica may have run a round while a node was down, although this node never saw
-        // that node go down. No restart announcement reports that case.
+        // Another replica may have run a round during a third node's outage, even if this node
+        // never noticed the outage. No restart announcement reports that case.
         let is_outdated = |verification: &Verification| {
             !verification.is_full()
                 && age(verification.at) >= PARTIAL_VERIFICATION_MAX_AGE
@@ -401,8 +401,8 @@ impl Repair {
         }
     }
 
-    /// Drops verifications and repair requests that are dated in the future by a clock that was
-    /// ahead. They would otherwise count as the latest until that time arrives.
+    /// Drops verifications and repair requests that have future timestamps, which come from a clock
+    /// that was ahead. They would otherwise count as the latest until that time arrives.
     fn discard_future_timestamps(&self) {
         self.verifications.forget(|at| self.is_in_future(at));
         self.requested_at.lock().take_if(|request| self.is_in_future(*request));

@@ -272,8 +272,8 @@ impl Repair {
     }
 
     /// Returns whether an exchange with `other` covers every row that `adopter` replicates. Only
-    /// then may `adopter` take over the purge watermark of `other`. Otherwise it would treat rows
-    /// that it never received as purged.
+    /// then may `adopter` take over the purge watermark of `other`. Otherwise `adopter` would treat
+    /// rows that it never received as purged.
     pub(super) fn shares_all(
         &self,
         scope: &PartitionScope,

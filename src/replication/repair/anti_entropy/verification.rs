@@ -15,8 +15,8 @@ use crate::types::NodeId;
 
 const PREFIX: &[u8] = b"proof|";
 
-/// A verification that each of a set of replicas has everything that any of them held at a given
-/// time, including object data.
+/// A record that a set of replicas was verified to be in sync. Each of these replicas has
+/// everything that any of them held at the given time, including object data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
     /// The time at which the first exchange started.

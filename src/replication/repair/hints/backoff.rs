@@ -1,5 +1,5 @@
-//! Backoff for hint delivery, so that a replica that rejects some rows is not sent all of them
-//! again every second.
+//! Backoff for hint delivery. It keeps this node from resending all rows every second to a replica
+//! that rejects some of them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

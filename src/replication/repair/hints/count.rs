@@ -60,8 +60,8 @@ fn read_row_size(meta: &dyn MetaStore, hint_key: &HintKey) -> u64 {
     length(hint_key.row.table.family()) + inline_size
 }
 
-/// Returns statistics based on only the first hint of each target. They show which replicas have
-/// hints until a full count has run.
+/// Returns statistics based on only the first hint of each target. Until a full count has run,
+/// these statistics show which replicas have hints.
 pub(super) fn first_of_each(
     meta: &dyn MetaStore,
 ) -> Result<BTreeMap<NodeId, HintStats>, StoreError> {

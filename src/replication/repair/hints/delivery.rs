@@ -130,7 +130,8 @@ impl Hints {
             .counting("rows", || DELIVERED.get())
     }
 
-    /// Returns approximate statistics per target replica, never empty while a hint exists.
+    /// Returns approximate statistics per target replica. The result is never empty while a hint
+    /// exists.
     #[must_use]
     pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
         self.ledger.figures()

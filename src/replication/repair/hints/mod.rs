@@ -20,10 +20,10 @@
 //! - *A target that serves clients has a backlog of several days.* Batches are sent one at a time,
 //!   and the target specifies the pause between them.
 //! - *The target never returns.* Hints that exceed the age limit are delivered to the other
-//!   replicas, and are deleted once all of those have acknowledged.
+//!   replicas, and are deleted once all of those replicas have acknowledged the rows.
 //! - *A hinted row is corrupt.* The row is not delivered. It counted toward the write quorum W, so
-//!   its hint remains until the target is found to have all of its writes. The hint is reported as
-//!   corrupt, is retried with exponential backoff, and does not delay other hints.
+//!   its hint remains until the target is found to have every write in the row. The hint is
+//!   reported as corrupt, is retried with exponential backoff, and does not delay other hints.
 //! - *The target is up but rejects its rows*, because it is being rebuilt or its disk is full.
 //!   Delivery is retried with exponential backoff.
 //! - *A bucket is deleted while it has hinted writes.* The hint statistics never report zero while

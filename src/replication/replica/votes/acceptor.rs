@@ -253,8 +253,8 @@ impl Replica {
                 self.decision_to_retain(vote_request, info, locked.held(), last_decided)?;
         }
         // A response that changes nothing may depend on state that is not durable yet. Rewriting
-        // the acceptor state makes the response wait for the sync. A rejection needs this if it
-        // claims that the value was never accepted: if a crash lost the promise behind that claim,
+        // the acceptor state makes the response wait for the sync. A rejection must wait if it
+        // claims that the value was never accepted. If a crash lost the promise behind that claim,
         // the value could still be accepted.
         let depends_on_promise = claims_never_accepted(&answer) && stored.is_some();
         // A node that cannot vote still learns decisions.
@@ -298,7 +298,7 @@ impl Replica {
 
     /// Rejects a request from a client's round that started before the bucket was changed. Accepts
     /// of new values are left to the guards. The rejection never claims that a value was not
-    /// accepted, because anti-entropy may still deliver it.
+    /// accepted, because anti-entropy may still deliver the value.
     fn reject_stale_epoch(
         &self,
         locked: &LockedVote<'_>,

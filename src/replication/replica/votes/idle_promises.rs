@@ -1,8 +1,8 @@
 //! Garbage collection of promises for keys that have no record. A conditional write that fails on
 //! an absent key leaves such a promise.
 //!
-//! A purge removes these promises, because its watermark rejects ballots of that age for every key
-//! in the partition. Fully replicated tables are never purged, so their promises remain.
+//! A purge removes these promises, because the purge watermark then rejects equally old ballots for
+//! every key in the partition. Fully replicated tables are never purged, so their promises remain.
 
 use bytes::Bytes;
 

@@ -107,8 +107,8 @@ pub(super) fn announces_decision(write: &RowWrite<'_>) -> bool {
 }
 
 impl Replica {
-    /// Returns the last decided record to store next to a vote, when the record described by
-    /// `info` replaces `local`.
+    /// Returns the last decided record, which must be stored next to the vote when a new record
+    /// replaces `local`. `info` describes the new record.
     pub(super) fn decision_to_retain(
         &self,
         vote_request: &VoteRequest<'_>,

@@ -10,7 +10,7 @@
 //! - *This node missed a write, and anti-entropy finds the difference.* The node handles the newer
 //!   value as an accept. It rejects the value if it has promised a higher ballot or the ballot is
 //!   below its fence. The row is then queued as contested, and a new round rewrites the value with
-//!   a ballot above both (`repair/contested.rs`).
+//!   a ballot above both the promise and the fence (`repair/contested.rs`).
 //! - *This node lost its data directory.* It stores the values that it receives, but it cannot vote
 //!   until it joins a later voter configuration (see [`voter_state`]).
 //! - *This node accepted a bucket change that is later overruled.* The node acts only on values

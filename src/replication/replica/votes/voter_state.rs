@@ -2,18 +2,20 @@
 //! past votes (rules 9 and 12).
 //!
 //! A voter configuration is the replica set of a partition together with a configuration number.
-//! The number increases when a member that lost its data directory needs to vote again, because the
-//! promises that it forgot expire with the old number.
+//! The number increases when a member that lost its data directory needs to vote again. The
+//! promises that the member forgot apply only to the old number, so it can vote safely in the new
+//! one.
 //!
 //! # Invariants
-//! 1. All members know a number before any node votes in it. A node that is wiped later therefore
-//!    rediscovers the number and never votes in it a second time.
-//! 2. A node votes only in the highest number that it has ever voted in, and it stores that number
-//!    first.
+//! 1. All members know a configuration number before any node votes in that configuration. A node
+//!    that is wiped later therefore rediscovers the number and never votes in it a second time.
+//! 2. A node never returns to an earlier configuration, and it stores a configuration number before
+//!    it votes in that configuration.
 //! 3. A restarted node votes only after most members have confirmed that its data directory was not
 //!    rolled back. It stops voting as soon as one member detects a rollback.
-//! 4. A node that lost its data directory cannot vote until all members vote in a number that was
-//!    started for it, and it has then merged their data.
+//! 4. A node that lost its data directory cannot vote until two steps are complete. First, all
+//!    members switch to a configuration that was started for this node. Then the node merges their
+//!    data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -70,8 +72,9 @@ pub struct VoterState {
 }
 
 impl VoterState {
-    /// Loads the voter state. If `memory` says that the votes were lost, that overrides the stored
-    /// state, which may come from a start at which the node did not yet know its former identity.
+    /// Loads the voter state. If `memory` says that the votes were lost, it overrides the stored
+    /// state. The node may have stored that state during an earlier start, before it learned its
+    /// former identity.
     ///
     /// # Errors
     /// Returns an error if the state cannot be read or stored.
