@@ -1,8 +1,8 @@
 //! Bulk transfers. Each transfer has its own stream, which carries length-prefixed pieces.
 //!
-//! A FIN completes the transfer and a reset aborts it, unless the stream was redirected to a bulk
-//! TCP connection (`tcp/`). A length prefix with its top bit set introduces an error message
-//! instead of a piece.
+//! A FIN completes the transfer and a reset aborts it. A stream that was redirected to a bulk TCP
+//! connection ends differently (see `tcp/`). A length prefix with its top bit set introduces an
+//! error message instead of a piece.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ const FAILURE_BYTES_MAX: usize = 4 << 10;
 const REFUSED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// Builds both directions of a transfer that this node opened. The receiver holds `permit` until
-/// the receiver is dropped.
+/// Builds both directions of a transfer that this node opened. Dropping the receiver releases
+/// `permit`.
 pub(super) fn outbound_stream(
     link: &Arc<PeerConnection>,
     writer: StreamWriter,
@@ -115,8 +115,8 @@ struct Sender {
     link: Arc<PeerConnection>,
     /// `None` after the stream has finished or failed.
     writer: Option<StreamWriter>,
-    /// Set while a piece is being written. If a later call finds it set, the earlier call was
-    /// cancelled and left a partial piece on the stream.
+    /// Set while a piece is being written. If a later call finds this flag set, the earlier call
+    /// was cancelled and left a partial piece on the stream.
     write_in_progress: bool,
     /// Channel that returns an unfinished writer to `serve_bulk`, so that the handler's error can
     /// still be sent.

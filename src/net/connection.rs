@@ -182,7 +182,8 @@ impl PeerConnection {
         build_frame(&self.manager, kind, service, id, timeout, message)
     }
 
-    /// Counts an incoming frame and passes on the layout version and HLC timestamp in its header.
+    /// Counts an incoming frame, and reports the layout version and HLC timestamp in its header to
+    /// this node's `FrameMetadata`.
     pub(super) fn observe_header(&self, header: &Header) {
         metrics::record_received(header.payload_length());
         self.manager.metadata.incoming(self.node(), header.layout_version, header.hybrid_time);

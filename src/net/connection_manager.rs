@@ -27,7 +27,8 @@ use super::verify::ANY_NODE;
 use crate::env::{Clock, Entropy, Monotonic, Tasks, timeout_at};
 use crate::types::NodeId;
 
-/// Maximum number of gossip addresses with an unknown node id. Further addresses are not dialled.
+/// Maximum number of tracked gossip addresses whose node id is unknown. Further addresses are not
+/// dialled.
 const UNIDENTIFIED_ADDRESSES_MAX: usize = 1_024;
 /// Minimum interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -223,8 +224,9 @@ impl ConnectionManager {
         link.peer.route(link.class).remove_closed();
         let remote = canonical_address(link.connection.remote_address());
         // Remove the address if the peer dialled from a port other than its listen port. Also
-        // remove peers that were never registered. For example, a node with an empty data directory
-        // connects under a new id on each start in order to look up its previous identity.
+        // remove peers for which no address was ever registered. For example, a node with an empty
+        // data directory connects under a new id on each start in order to look up its previous
+        // identity.
         let is_removable = link.peer.is_removable();
         if is_removable || link.peer.address() != Some(remote) {
             let mut peer_table = self.peer_table.lock();

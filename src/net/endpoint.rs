@@ -95,8 +95,8 @@ impl Default for QuicLimits {
             dial_timeout: Duration::from_millis(1_500),
             idle_timeout: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
-            // Twice the number of requests that one gateway admits, so that a fully loaded gateway
-            // is not rejected in the middle of an operation.
+            // This is twice the number of requests that one gateway admits, so that the calls of a
+            // fully loaded gateway are not rejected in the middle of an operation.
             calls_per_peer: 1024,
             bulk_per_peer: 512,
             pipes: 0,
@@ -104,15 +104,17 @@ impl Default for QuicLimits {
     }
 }
 
-/// Requested socket buffer size. The kernel may grant less. Its default size causes packet loss.
+/// Requested socket buffer size. The kernel may grant less. The kernel's default size causes packet
+/// loss.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Maximum packet size. A batch of ten segments stays below the kernel's limit of 65,507 bytes.
 /// With larger packets, quinn's batches fail with EMSGSIZE and quinn falls back to 1,200 bytes.
 const MTU_MAX: u16 = 6_500;
 const CONTROL_WINDOW: u32 = 16 << 20;
-/// Receive window of a bulk connection, in bytes. Up to 32 unread streams from a near (low-latency)
-/// peer, or 8 from a far peer, can stall before other streams are affected. A reader that may be
-/// slow must therefore request only as much data as it consumes immediately.
+/// Receive window of a bulk connection, in bytes. Unread streams consume this window. It has room
+/// for 32 unread streams from a near (low-latency) peer, or 8 from a far peer, before other streams
+/// are affected. A reader that may be slow must therefore request only as much data as it consumes
+/// immediately.
 const BULK_WINDOW: u32 = 64 << 20;
 const BIDI_STREAMS_MAX: u32 = 768;
 const UNI_STREAMS_MAX: u32 = 128;
@@ -155,8 +157,8 @@ pub(super) fn open(
         let mut dial_config = client_config(identity, purpose.class(), transport)?;
         let entropy = Arc::clone(&entropy);
         dial_config.initial_dst_cid_provider(Arc::new(move || purpose.initial_cid(&*entropy)));
-        // A peer that does not declare a purpose may still send bulk data. The larger window is
-        // only an upper limit.
+        // A peer that does not declare a purpose may still send bulk data. Accepting it with the
+        // larger window is harmless, because a window is only an upper limit.
         let mut accept_config = server.clone();
         accept_config.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
         Ok((dial_config, Arc::new(accept_config)))
@@ -197,9 +199,9 @@ fn endpoint_config(
     Ok(config)
 }
 
-/// Generator of random connection ids that remain valid across restarts. Because the reset key also
-/// survives restarts, a restarted node can reset its old connections, and peers do not have to wait
-/// for the idle timeout.
+/// Generator of random connection ids that remain valid across restarts. Because the key for QUIC
+/// stateless resets also survives restarts, a restarted node can reset its old connections, and
+/// peers do not have to wait for the idle timeout.
 struct RandomCidGenerator(Arc<dyn Entropy>);
 
 impl quinn::ConnectionIdGenerator for RandomCidGenerator {

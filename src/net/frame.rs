@@ -24,7 +24,8 @@ const FORMAT: u8 = 1;
 /// Frame type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FrameKind {
-    /// A request on a shared lane. Its response may arrive on any stream.
+    /// A request on a lane, which is a long-lived stream that many callers share. Its response may
+    /// arrive on any stream.
     Request,
     /// A request on a dedicated stream. Its response arrives on the same stream.
     StreamRequest,

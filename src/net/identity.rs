@@ -4,10 +4,10 @@
 //! certificate, so certificates never have to be issued, distributed or renewed. The leaf contains
 //! the node id.
 //!
-//! During a secret rotation, a node has two secrets. It trusts both CAs and presents two leaves for
-//! the same key. The leaf from the previous CA comes first, because older releases check only the
-//! first leaf. The key is derived from both secrets, so a holder of only the previous secret cannot
-//! use the second leaf.
+//! During a secret rotation, a node has two secrets. It trusts both CAs and presents two leaves,
+//! one signed by each CA, for the same private key. The leaf from the previous CA comes first,
+//! because older releases check only the first leaf. The key is derived from both secrets, so a
+//! holder of only the previous secret cannot use the second leaf.
 
 use std::fmt;
 use std::sync::Arc;
@@ -108,8 +108,8 @@ pub(super) fn certificate_name(node: NodeId) -> String {
     format!("{node}{NAME_SUFFIX}")
 }
 
-/// Extracts the node id from a certificate. Returns `None` unless it contains exactly one name, and
-/// that name is valid.
+/// Extracts the node id from a certificate. Returns `None` unless the certificate contains exactly
+/// one name and that name is valid.
 pub(super) fn certificate_node_id(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut names = certificate.valid_dns_names();

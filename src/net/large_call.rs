@@ -12,10 +12,11 @@
 //! - *Many large requests arrive at once.* A few are admitted and the rest are rejected, because
 //!   unread streams would consume the flow control window that other transfers on the connection
 //!   need.
-//! - *A caller stops reading or sending.* Its permit is released at its deadline.
+//! - *A caller stops reading or sending.* The call stops counting against the concurrency limit at
+//!   its deadline.
 //! - *A response does not fit in a frame.* The handler returns an empty message, which is never a
-//!   valid encoded value, and the caller repeats the request as a bulk transfer. Only read-only
-//!   requests may therefore have large responses.
+//!   valid encoded value, and the caller repeats the request as a bulk transfer. Because the
+//!   request runs twice, only read-only requests may have large responses.
 //! - *The peer runs a release without large calls.* It rejects the request, which then has no
 //!   effect.
 
@@ -73,8 +74,8 @@ pub async fn call_large(
     response.unwrap_or(Err(PeerError::TimedOut { peer }))
 }
 
-/// Returns `response` if it fits in a frame, and an empty message otherwise. Use it only in
-/// services that are called with [`call_large`], and only if requests with large responses are
+/// Returns `response` if it fits in a frame, and an empty message otherwise. Use this function only
+/// in services that are called with [`call_large`], and only if requests with large responses are
 /// read-only.
 #[must_use]
 pub fn inline_response(response: Message) -> Message {

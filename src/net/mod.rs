@@ -25,11 +25,11 @@
 //!   out. Callers that can proceed without the peer detect the failure earlier with
 //!   `Transport::is_silent`. After a restart, the peer sends stateless resets for its old
 //!   connections, so callers do not have to wait for the idle timeout. This works because the reset
-//!   key is derived, not random.
+//!   key is derived from the cluster secret and therefore survives a restart.
 //! - *Two nodes dial each other at the same time.* Both connections stay open and are served. Each
 //!   side sends on its newest connection.
-//! - *A call is cancelled.* A stream is reset unless it was explicitly finished, because quinn
-//!   would otherwise end it as if all data had been sent.
+//! - *A call is cancelled.* A stream is reset unless it was explicitly finished, because quinn (the
+//!   QUIC library) would otherwise end it as if all data had been sent.
 //! - *A dead peer slows down its callers.* All waiting callers share one dial. After a failed dial,
 //!   calls fail immediately until the backoff (0.1 to 2 s, with jitter) expires.
 

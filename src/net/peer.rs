@@ -29,8 +29,8 @@ const OLD_CONNECTIONS_MAX: usize = 2;
 const REQUEST_KIB_MAX: usize = 64 << 10;
 
 /// Budget for this node's medium-sized messages and short transfers on the control connection, in
-/// bytes. They consume that connection's flow control windows, so traffic beyond the budget uses
-/// the bulk connection.
+/// bytes. These messages and transfers consume that connection's flow control windows, so traffic
+/// beyond the budget uses the bulk connection.
 const CONTROL_BUDGET_BYTES: usize = 2 << 20;
 
 /// A dial in progress, shared by all callers that need the connection.
@@ -40,8 +40,8 @@ type SharedDial = Shared<BoxFuture<'static, Result<Arc<PeerConnection>, String>>
 pub(super) struct Peer {
     pub(super) node: NodeId,
     address: Mutex<Option<SocketAddr>>,
-    /// Whether an address was ever registered for the peer. A peer that only dialled in is removed
-    /// when it disconnects.
+    /// Whether an address was ever registered for the peer. A peer that is known only from its
+    /// incoming connections is removed when it disconnects.
     is_registered: AtomicBool,
     routes: [Arc<Route>; 2],
     /// Permits for concurrent requests from this peer.
@@ -88,7 +88,8 @@ impl Peer {
         *self.address.lock()
     }
 
-    /// Records that the peer sent data over TCP, or accepted data after the sender had blocked.
+    /// Records that the peer sent data over TCP, or accepted more data after this node's write had
+    /// blocked.
     pub(super) fn record_tcp_activity(&self) {
         self.tcp_activity.fetch_add(1, Ordering::Relaxed);
     }

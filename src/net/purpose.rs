@@ -1,10 +1,11 @@
-//! Connection purpose. It must be known before the handshake, when quinn fixes the flow control
-//! windows and spawns the driver task.
+//! The purpose of a connection, which is the kind of traffic that it carries. The purpose must be
+//! known before the handshake, because quinn fixes the flow control windows and spawns the
+//! connection's driver task at that point.
 //!
 //! The dialler encodes the purpose in the initial connection id, which is otherwise random (RFC
-//! 9000 §7.2). An id without a known prefix is treated as a control connection, whose windows also
-//! work for bulk data. The id is not authenticated, but no stream is read before the peer's
-//! certificate is verified.
+//! 9000 §7.2). A connection whose id has no known prefix is treated as a control connection, whose
+//! windows also work for bulk data. The id is not authenticated, but no stream is read before the
+//! peer's certificate is verified.
 
 use std::time::Duration;
 

@@ -42,8 +42,8 @@ const UNKNOWN_NODE: NodeId = NodeId::from_bytes([0; 16]);
 /// Configuration of the QUIC transport.
 #[derive(Clone, Debug)]
 pub struct QuicConfig {
-    /// UDP address to listen on and dial from. Bulk TCP uses the same address, if `limits` enables
-    /// it.
+    /// UDP address to listen on and dial from. If `limits` enables bulk TCP, the TCP listener uses
+    /// the same address.
     pub listen: SocketAddr,
     /// This node's certificate.
     pub identity: PeerIdentity,

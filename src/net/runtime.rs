@@ -2,8 +2,8 @@
 //! data, so it runs on the bulk runtime.
 //!
 //! The endpoint's driver task stays on the main runtime. It only reads packets from the socket, and
-//! must do so promptly: all connections share the socket buffer, so small requests would be
-//! delayed, or dropped when the buffer is full. Quinn passes packets to each connection through an
+//! must do so promptly. All connections share the socket buffer, so slow reads would delay small
+//! requests, and a full buffer would drop them. Quinn passes packets to each connection through an
 //! unbounded queue, whose size is limited in practice by the peer's flow control windows.
 
 use std::fmt;
@@ -20,8 +20,8 @@ use super::endpoint::ConnectionClass;
 use crate::env::Tasks;
 
 tokio::task_local! {
-    /// Class of the connection being created. Quinn spawns the driver task during that call but
-    /// does not identify the connection.
+    /// Class of the connection being created. Quinn spawns the driver task while it creates the
+    /// connection, but does not tell the runtime which connection the task belongs to.
     static CONNECTION_CLASS: ConnectionClass;
 }
 

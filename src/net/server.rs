@@ -16,7 +16,8 @@ use super::stream::{
 };
 use super::transport::{HandlerError, Message, RequestContext};
 
-/// Capacity of a lane's response queue. When it is full, handlers wait while holding their permits.
+/// Capacity of the response queue of a lane (a stream that many requests share). When the queue is
+/// full, handlers wait while holding their permits.
 const RESPONSE_QUEUE_CAPACITY: usize = 128;
 /// Maximum size of a small request, in bytes. Larger requests need a dedicated stream and count
 /// against the peer's memory budget.

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 
 use crate::env::Monotonic;
 
-/// Time without incoming packets after which a peer counts as silent. A peer that is merely slow
-/// and applies backpressure still acknowledges keep-alive packets once a second
+/// Time without incoming packets after which a peer counts as silent. A slow peer does not count as
+/// silent, because even under backpressure it acknowledges keep-alive packets once a second
 /// (`QuicLimits::keep_alive`).
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(1_200);
 

@@ -227,8 +227,8 @@ pub trait Transport: Send + Sync + 'static {
     /// [`SILENCE_POLL_INTERVAL`](super::SILENCE_POLL_INTERVAL).
     fn is_silent(&self, peer: NodeId) -> bool;
 
-    /// Returns the addresses of nodes that this node recently failed to connect to because they
-    /// share no cluster secret with it.
+    /// Returns the addresses to which a recent connection attempt failed because the two nodes have
+    /// no cluster secret in common.
     fn secret_mismatches(&self) -> Vec<SocketAddr> {
         Vec::new()
     }

@@ -34,8 +34,8 @@ impl PeerVerifier {
     }
 }
 
-/// Runs `verify` on the first certificate. If that fails and the peer has two secrets, runs it on
-/// the second certificate.
+/// Runs `verify` on the first certificate. If that fails, runs `verify` on the second certificate,
+/// which a peer presents only while it has two cluster secrets.
 ///
 /// The handshake authenticates only the key of the first certificate, which also supplies the node
 /// id. The second certificate is therefore accepted only if it has the same key and node id.

@@ -5,11 +5,10 @@
 //! acceptor -> acceptor's random value (16 bytes)
 //! dialler  -> first record: TCP connection id (u16), padded with zeros
 //! acceptor -> proof (16 bytes)
-//! ```
-//! The session id, key and proof come from the TLS exporter of the QUIC connection (RFC 8446 §7.5),
-//! which only its two endpoints can compute. The key and proof depend on both random values, which
-//! prevents replay attacks, and on the dialler's node id, which prevents reflection attacks. The
-//! first record authenticates the dialler.
+//! ``` The session id, key and proof come from the TLS exporter of the QUIC connection (RFC 8446
+//! §7.5), which only its two endpoints can compute. The key and proof depend on both random values,
+//! which prevents replay attacks. They also depend on the dialler's node id, which prevents
+//! reflection attacks. The first record authenticates the dialler.
 
 use std::array::from_fn;
 use std::io;
@@ -56,7 +55,8 @@ pub(super) struct Hello {
 pub(super) struct AuthenticatedDialler {
     pub(super) id: TcpConnectionId,
     pub(super) cipher: RecordCipher,
-    /// The acceptor's proof. It must be sent only after the connection is registered under its id.
+    /// The acceptor's proof. The acceptor must register the TCP connection under `id` before it
+    /// sends the proof.
     pub(super) proof: [u8; 16],
 }
 

@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 /// `TCP_ESTABLISHED` in Linux's `include/net/tcp_states.h`.
 const ESTABLISHED: u8 = 1;
 /// Number of consecutive unacknowledged retransmissions or window probes after which a path counts
-/// as dead. Two take about 600 ms at the minimum timeout of 200 ms. A single one can be caused by
-/// ordinary packet loss.
+/// as dead. Two attempts take about 600 ms at the minimum timeout of 200 ms. One attempt would not
+/// be enough, because ordinary packet loss can leave it unacknowledged.
 const UNANSWERED_MAX: u8 = 2;
 /// Maximum time without an acknowledgement. This limit is needed because the kernel counts neither
 /// retransmissions nor probes after the peer's window has shrunk to zero.

@@ -3,8 +3,9 @@
 //!
 //! QUIC processes every packet in user space, whereas TCP offloads that work to the kernel and the
 //! network card. QUIC still controls the transfer. Each TCP connection belongs to one QUIC bulk
-//! connection, derives its key from it, and closes with it. A TCP connection carries one direction
-//! of one stream at a time, always from the dialler to the acceptor:
+//! connection. It derives its key from that connection and closes when that connection closes. A
+//! TCP connection carries one direction of one stream at a time, always from the dialler to the
+//! acceptor:
 //!
 //! 1. The sender takes an idle TCP connection and writes a *redirect marker* on the QUIC stream.
 //!    The marker identifies the TCP connection that carries the rest of the stream.
@@ -40,8 +41,9 @@
 //! - *TCP is blocked while UDP still works.* The kernel reports unacknowledged retransmissions
 //!   within a second (`health.rs`). Each affected transfer resumes over QUIC, and the first one to
 //!   do so closes all idle TCP connections.
-//! - *A TCP proxy acknowledges bytes and then loses them.* The transfer fails. If it stalled for
-//!   several seconds, it closes all idle TCP connections, and new transfers use QUIC.
+//! - *A TCP proxy acknowledges bytes and then loses them.* The transfer fails. If the transfer
+//!   stalled for several seconds, the sender closes all idle TCP connections, and new transfers use
+//!   QUIC.
 
 mod backlog;
 mod handshake;

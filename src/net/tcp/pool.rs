@@ -32,8 +32,8 @@ const INBOUND_MAX: usize = OUTBOUND_MAX * 2;
 /// Idle time after which the dialler closes a connection.
 const OUTBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Idle time after which the acceptor closes a connection. It is longer than the dialler's timeout,
-/// because a stream may already have been redirected to the connection without its slow reader
-/// having reached the redirect marker.
+/// because the connection may only appear idle: the dialler may have redirected a stream to it, and
+/// a slow reader may not have reached the redirect marker yet.
 const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between checks for expired idle connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -197,7 +197,8 @@ impl BulkTcpPool {
         self.state.lock().outbound.clear();
     }
 
-    /// Stops using TCP to a peer that no longer acknowledges it, until a new dial succeeds.
+    /// Stops using TCP for a peer that no longer acknowledges TCP segments. TCP is used again after
+    /// a new dial succeeds.
     pub(super) fn suspend(link: &PeerConnection) {
         metrics::record_tcp_fallback();
         link.tcp_pool.close_outbound();
@@ -228,8 +229,8 @@ async fn dial_one(link: Arc<PeerConnection>, id: TcpConnectionId, permits: Conne
     // bulk connection may be inflated.
     let control = link.peer.route(ConnectionClass::Control).live();
     let round_trip = control.map_or(Duration::MAX, |control| control.connection.min_rtt());
-    // Skip TCP for far peers. Each TCP connection would have to probe the bandwidth separately, and
-    // its window would be too small.
+    // Skip TCP for far (high-latency) peers. Each TCP connection would have to probe the bandwidth
+    // separately, and its window would be too small.
     let dialled = match is_far(round_trip.min(link.connection.min_rtt())) {
         true => None,
         false => Some(dial(&link, id, permits).await),

@@ -18,8 +18,8 @@ use crate::net::stream::code;
 
 /// Time that a dropped reader waits for the final record, so that the TCP connection can be reused.
 const FINAL_RECORD_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time that the reader waits for TCP data that was acknowledged before the sender resumed over
-/// QUIC.
+/// Time that the reader waits for the remaining TCP data after the sender has resumed over QUIC.
+/// That data was already acknowledged.
 const BUFFERED_DATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Receiving half of a redirected stream.

@@ -14,8 +14,8 @@ use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 pub(super) const HEADER_BYTES: usize = 4;
 /// Size of an authentication tag, in bytes.
 pub(super) const TAG_BYTES: usize = 16;
-/// Extra buffer capacity after a record's data for its tag and the next header, which are received
-/// in the same read.
+/// Extra buffer capacity after a record's data, in bytes. It holds the record's tag and the next
+/// header, which are received in the same read as the data.
 pub(in crate::net) const SPARE_BYTES: usize = TAG_BYTES + HEADER_BYTES;
 /// Maximum plaintext size of a record, in bytes.
 pub(super) const PLAINTEXT_BYTES_MAX: usize = 256 << 10;
@@ -96,8 +96,8 @@ impl RecordCipher {
         Ok(())
     }
 
-    /// Decrypts the next record in place. `ciphertext` holds the ciphertext and tag, and starts
-    /// with the plaintext on return.
+    /// Decrypts the next record in place. On entry, `ciphertext` holds the ciphertext and tag. On
+    /// return, it starts with the plaintext.
     pub(super) fn decrypt(&mut self, ciphertext: &mut [u8]) -> Result<(), RecordError> {
         let length =
             ciphertext.len().checked_sub(TAG_BYTES).ok_or(RecordError::AuthenticationFailed)?;

@@ -24,15 +24,15 @@ use crate::net::stream::code;
 
 /// Minimum size of a write that triggers a redirect to TCP, in bytes.
 const REDIRECT_BYTES_MIN: usize = 128 << 10;
-/// Upper bound on the bytes that both kernels buffer. They accept this data even if the peer
-/// process is dead or hung.
+/// Upper bound on the bytes that both kernels buffer. The kernels accept this much data even if the
+/// peer process is dead or hung.
 const BUFFERED_MAX: u64 = 2 << 20;
-/// Time without progress after which a TCP connection counts as stalled. If a stalled connection is
-/// dropped, or its final record is not read within this time, the idle connections are closed
-/// because they may be blocked too.
+/// Time without progress after which a TCP connection counts as stalled. The idle connections are
+/// closed in two cases, because they may be blocked too: a stalled connection is dropped, or the
+/// peer does not read a final record within this time.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// Time after which a finished stream is aborted if the peer has not read it to the end. It exceeds
-/// the deadline of every caller.
+/// Time after which a finished stream is aborted if the peer has not read it to the end. This
+/// timeout exceeds the deadline of every caller.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which a waiting or idle sender checks the TCP path.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -65,8 +65,9 @@ struct Sender {
     stream: SendStream,
     /// `None` once the stream has resumed over QUIC or was drained.
     tcp: Option<TcpRoute>,
-    /// Set from the resume marker until the stream is finished. During that time, the peer would
-    /// mistake a plain drop for a clean end.
+    /// Whether dropping the sender resets the stream. It is true from the time the resume marker is
+    /// sent until the stream is finished. During that time, the peer would mistake a plain drop for
+    /// a clean end.
     resets_on_drop: bool,
 }
 
@@ -187,7 +188,8 @@ async fn watch_idle(sender: Weak<Mutex<Sender>>, clock: Arc<dyn Clock>) {
         let Ok(mut idle) = shared.try_lock() else { continue };
         let Some(tcp) = &mut idle.tcp else { return };
         if let Err(interruption) = tcp.check() {
-            // Errors of a QUIC stream are permanent, so the next write reports this one.
+            // Errors of a QUIC stream are permanent, so an error that is ignored here is reported
+            // by the next write.
             drop(idle.resume(interruption).await);
             return;
         }
