@@ -47,7 +47,7 @@ impl Default for CommitLimits {
 
 type Reply = oneshot::Sender<Result<(), StoreError>>;
 
-/// The commit that an update must wait for before it returns.
+/// The commit that must finish before an update returns.
 pub(super) enum CommitWait {
     /// Every value that the update read is already durable.
     Nothing,
@@ -284,8 +284,8 @@ impl Committer {
         Ok(CommitWait::Commit(receiver))
     }
 
-    /// Returns the commit that a read-only update must wait for, which is the commit of the pending
-    /// value that it read.
+    /// Returns the commit to wait for when an update writes nothing. If the update read a pending
+    /// value, this is the commit of that value.
     pub(super) fn watch(&self, observed: &ObservedRow) -> Result<CommitWait, StoreError> {
         let Some(number) = observed.pending else { return Ok(CommitWait::Nothing) };
         let mut state = self.state.lock();

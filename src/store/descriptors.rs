@@ -17,8 +17,8 @@ const FILE_CACHE_DIVISOR: u64 = 8;
 const FILES_MIN: u64 = 32;
 const FILES_MAX: u64 = 512;
 
-/// The usual soft limit. Bulk TCP connections to peers get a capped fraction of the descriptors
-/// above it.
+/// The usual soft limit. Bulk TCP connections to peers may use only a fraction of the descriptors
+/// beyond this limit, up to a fixed maximum.
 const USUAL_LIMIT: u64 = 1_024;
 const PEER_CONNECTIONS_DIVISOR: u64 = 16;
 const PEER_CONNECTIONS_MAX: u64 = 1_024;

@@ -2,8 +2,8 @@
 //!
 //! A buffered write would allocate a new page for every 4 KiB and evict data that clients are
 //! reading. Only whole pages are written directly; the unaligned bytes before and after them go
-//! through the page cache. Both kinds of write need a sync, and until then any part may be on disk
-//! without the others.
+//! through the page cache. Both kinds of write need a sync, and before the sync any part of the
+//! data may reach the disk without the other parts.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};

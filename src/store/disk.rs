@@ -1,5 +1,5 @@
-//! The file system abstraction for one data directory. Unless a method states otherwise, it blocks
-//! and must be called through `env::blocking`.
+//! The file system abstraction for one data directory. Unless documented otherwise, every method
+//! blocks and must be called through `env::blocking`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use super::error::StoreError;
 
 /// One data directory, which holds named files and no subdirectories.
 ///
-/// The real implementation is a directory. The simulated one can lose unsynced writes in a crash,
-/// tear the tail of a file, flip bits, fill up and fail.
+/// The real implementation is a directory. The simulated implementation can lose unsynced writes in
+/// a crash, tear the tail of a file, flip bits, fill up and fail.
 pub trait Disk: Send + Sync + 'static {
     /// Opens `name` for reading and appending, and creates it if `create` allows. The directory
     /// entry of a new file is durable once [`Disk::sync_folder`] returns.

@@ -21,7 +21,8 @@ pub(super) trait QueuedWriter: Send + Sync + 'static {
 }
 
 /// Starts the task, which ends when the returned handle is dropped. The task holds a strong
-/// reference to the writer, and therefore its directory locks, only during a run.
+/// reference to the writer only during a run, so an idle task does not keep the writer's
+/// directories locked.
 pub(super) fn start<B: QueuedWriter>(
     name: &'static str,
     writer: &Arc<B>,

@@ -19,7 +19,8 @@ pub enum Family {
     Inline,
     /// Multipart uploads and their parts.
     Uploads,
-    /// Records of the extents stored on this node, derived from the seals in the segment logs.
+    /// Records of the extents stored on this node. They are derived from the seals (the commit
+    /// records of extents) in the segment logs.
     Extents,
     /// The chunk index, which locates each extent's chunks in the segments. It is derived from the
     /// segment logs.
@@ -42,8 +43,8 @@ pub enum Family {
     Hints,
     /// Extents that this node should store but has not yet fetched.
     Fetches,
-    /// The garbage collection queue: extents that a replaced object record referred to. They are
-    /// freed once no reference remains.
+    /// The garbage collection queue: the extents of replaced object records. Each extent is freed
+    /// once no reference to it remains.
     Unrefs,
     /// Writes that lost to a concurrent write, stored by key.
     Conflicts,
@@ -241,8 +242,8 @@ impl Batch {
 pub enum Durability {
     /// The write is on stable storage.
     Synced,
-    /// The write has reached the operating system but is not synced. Use this for rows that are
-    /// derived from other durable data and replayed after a crash.
+    /// The write has reached the operating system but is not synced. Use this for rows that can be
+    /// derived again from other durable data after a crash.
     Derived,
 }
 

@@ -2,9 +2,10 @@
 //! checksums (Dynamo §5).
 //!
 //! # Invariants
-//! 1. An acknowledged commit is on stable storage, because its batch or seal was synced first.
+//! 1. An acknowledged commit is on stable storage, because its batch of rows or its seal (the
+//!    commit record of an extent) was synced first.
 //! 2. In a synced column family, [`MetaStore::get`] and [`MetaStore::scan`] return only durable
-//!    rows. A pending row is visible only to the merge that replaces it.
+//!    rows. A row that is queued but not yet durable is visible only to the merge that replaces it.
 //! 3. A chunk is served only if its CRC-32C matches. Corruption is a distinct error and is never
 //!    reported as absence.
 //! 4. A failed sync stops the disk, and a stopped disk acknowledges no further writes.

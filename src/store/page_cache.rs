@@ -3,9 +3,9 @@
 //! `RWF_NOWAIT` does not wait for file data, but the call can still block in three ways:
 //! - *A miss starts readahead*, which reads the file system's block map and waits for a slot in the
 //!   disk's queue. [`is_resident`] finds misses without starting I/O.
-//! - *A hit on a page that earlier readahead marked starts more readahead.* [`disable_implicit_io`]
-//!   turns the kernel's readahead off, so this process sets no marks. Sequential scans request
-//!   their next window explicitly.
+//! - *A hit can start readahead too*, if an earlier readahead left a mark on the page.
+//!   [`disable_implicit_io`] turns the kernel's readahead off, so this process sets no marks.
+//!   Sequential scans request their next window explicitly.
 //! - *A read updates the access time*, which waits for the journal. [`disable_implicit_io`] turns
 //!   that off too.
 //!
@@ -40,8 +40,8 @@ static PAGE_BYTES: LazyLock<u64> = LazyLock::new(|| {
 });
 
 /// Whether the process may call cachestat(2) and mincore(2). systemd's `@system-service` filter
-/// contains neither and kills a process that calls them, so a filtered unit has to declare that it
-/// allows them.
+/// contains neither and kills a process that calls them, so a unit with a system call filter must
+/// declare that it allows both calls.
 static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
     let is_set = |variable| std::env::var_os(variable).is_some();
     let is_filtered = || {
@@ -66,7 +66,8 @@ pub(super) fn disable_implicit_io(file: &File) {
     let _set = fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | OFlags::NOATIME));
 }
 
-/// Requests a scan's window and the one after it from the disk. Explicit readahead marks no pages.
+/// Asks the disk for the current window of a scan and for the next window. Explicit readahead marks
+/// no pages.
 pub(super) fn read_ahead_of_scan(file: &File, position: u64, length: usize) {
     if length >= SCAN_BYTES_MIN {
         let length = length as u64;

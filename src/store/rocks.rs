@@ -1,8 +1,8 @@
 //! The real metadata store: RocksDB with one column family per [`Family`].
 //!
 //! # Failure handling
-//! - *A power failure tears the last records of the write-ahead log (WAL).* Their batches were
-//!   never acknowledged and are dropped.
+//! - *A power failure tears the last records of the write-ahead log (WAL).* The batches in those
+//!   records were never acknowledged and are dropped.
 //! - *A synced WAL record is corrupt.* Opening fails. RocksDB's default recovery mode would
 //!   silently roll back instead.
 //! - *A sync fails.* Every later write is rejected. The WAL may exist only in the page cache, so
@@ -307,7 +307,7 @@ impl DatabaseOpener<'_> {
     /// Opens the database, and drops the tail of the WAL if a power failure tore it.
     ///
     /// No single RocksDB recovery mode does this. One mode rejects a torn tail that contains zeros,
-    /// and the other drops everything after the first corrupt record, including acknowledged
+    /// and another mode drops everything after the first corrupt record, including acknowledged
     /// writes.
     fn database(&self) -> Result<DB, StoreError> {
         let open_failure = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
@@ -321,8 +321,8 @@ impl DatabaseOpener<'_> {
                     tracing::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
                     return self.recover(mode).map_err(|error| open_error(self.path, &error));
                 }
-                // The first mode rejects a torn WAL if some column families are ahead of it, which
-                // happens after a full disk.
+                // The first mode rejects a torn WAL if some column families have newer rows than
+                // the WAL, which happens after the disk was full.
                 Ok(false) | Err(StoreError::Damaged { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -339,8 +339,8 @@ impl DatabaseOpener<'_> {
     }
 
     /// Returns whether recovery in `mode` retains every row that the sync markers report as synced,
-    /// either in SST files or before the first corrupt WAL record. No marker covers the last synced
-    /// write yet. This check changes no rows on disk.
+    /// either in SST files or before the first corrupt WAL record. The last synced write is not
+    /// checked, because no marker covers it. This check changes no rows on disk.
     fn has_all_synced(&self, mode: DBRecoveryMode) -> Result<bool, StoreError> {
         let to_store_error = |error: rocksdb::Error| open_error(self.path, &error);
         let options = database_options(self.buffers, mode);

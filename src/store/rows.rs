@@ -82,8 +82,8 @@ impl Rows {
     }
 
     /// Returns the newest value of a row, which may be pending. Call this only inside an update of
-    /// another row whose lock covers every change to this row. The value is durable once that
-    /// update is durable.
+    /// another row, and only if every writer of this row holds the lock of that other row. The
+    /// returned value is durable once that update is durable.
     ///
     /// # Errors
     /// Returns the same errors as [`Rows::get`].
@@ -125,8 +125,8 @@ impl Rows {
     }
 
     /// Performs an atomic read-modify-write. It passes the newest value of a row (pending or
-    /// durable) to `decide` and queues the resulting batch. It returns once that batch is durable
-    /// or, if the batch is empty, once the value that was read is durable.
+    /// durable) to `decide` and queues the resulting batch. It returns once that batch is durable.
+    /// If the batch is empty, it returns once the value that it read is durable.
     ///
     /// Updates of the same `(family, key)` never run `decide` concurrently. The batch may also
     /// change other rows, but those rows are protected only if all their writers lock this key. An

@@ -2,10 +2,10 @@
 //! can skip that range.
 //!
 //! # Invariants
-//! 1. An entry is returned only if no row in its range was pending when the scan that created the
-//!    entry began, and no row in its range has been written since. Likewise, no such row may have
-//!    been pending or written since the start of the scan that looks up the entry. The entry
-//!    therefore matches the rows that the second scan would read itself.
+//! 1. An entry is returned only if its range is unchanged for two scans: the scan that created the
+//!    entry and the scan that looks it up. A range is unchanged for a scan if none of its rows had
+//!    a queued write when the scan began, and none has been written since. The entry therefore
+//!    matches the rows that the second scan would read itself.
 //! 2. The ranges of entries do not overlap.
 //! 3. Memory use is bounded. Dropping or rejecting an entry makes a scan slower but never changes
 //!    its result.
@@ -20,8 +20,8 @@ use super::meta::{Family, KeyRange};
 const BYTES_MAX: usize = 4 << 20;
 /// Memory overhead of an entry in bytes, excluding its keys and summary.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
-/// Maximum number of concurrent writes to a scan's range. Beyond it, the scan neither reads nor
-/// inserts entries.
+/// Maximum number of concurrent writes to a scan's range. After more writes than this, the scan
+/// neither reads nor inserts entries.
 const WRITTEN_MAX: usize = 256;
 
 /// A scan's summary of a range of rows.

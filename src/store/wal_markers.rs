@@ -2,9 +2,9 @@
 //! was durable when a synced write began.
 //!
 //! A power failure can leave the last WAL record half written or filled with zeros. RocksDB cannot
-//! distinguish that from corruption of a record that was acknowledged long ago. Markers make the
-//! distinction possible: every row that was synced before a marker was written must still be
-//! readable.
+//! distinguish such a record from corruption of a record that was acknowledged long ago. Markers
+//! make the distinction possible: every row that was synced before a marker was written must still
+//! be readable.
 
 use std::io::Read;
 

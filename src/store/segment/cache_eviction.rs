@@ -1,9 +1,10 @@
-//! Page cache eviction for written segments. The cache retains about one segment's worth of the
-//! most recent writes that were too small for direct I/O.
+//! Page cache eviction for written segments. Writes that are too small for direct I/O go through
+//! the page cache. This module keeps only the most recent of them cached, about one segment's
+//! worth.
 //!
-//! Recently written data is likely to be read. If all written data stayed cached, a stream of PUTs
-//! would evict the data that clients read. Every write would also use pages that are cold in the
-//! CPU caches and, in a virtual machine, on the host.
+//! Recently written data is likely to be read. However, if all written data stayed cached, a stream
+//! of PUTs would evict the data that clients read. Every write would also use pages that are cold
+//! in the CPU caches and, in a virtual machine, on the host.
 
 use std::ops::Range;
 

@@ -1,10 +1,12 @@
-//! Segment compaction. It reclaims the space of dead bytes, a few segments at a time.
+//! Segment compaction. It reclaims the space of dead bytes (deleted, replaced or abandoned chunks),
+//! a few segments at a time.
 //!
 //! The live chunks of the selected segments (the *victims*) are verified and copied to the end of
-//! the log. A `Moved` seal makes the copies durable, and the index rows are then updated to point
-//! to them. A victim's file is removed once no row points to it and the rows and the log position
-//! are durable. All progress is stored in the rows, so a failed step or a crash wastes only the
-//! copies whose rows were not updated. A later compaction reclaims those as dead bytes.
+//! the log. A `Moved` seal (a commit record) makes the copies durable, and the index rows are then
+//! updated to point to them. A victim's file is removed once no row points to it, and only after
+//! both the rows and the log position are durable. All progress is stored in the rows, so a failed
+//! step or a crash wastes only the copies whose rows were not updated. A later compaction reclaims
+//! those as dead bytes.
 //!
 //! Finding the extents in a segment requires a scan of the whole index. Compaction scans it once to
 //! find the extents of all victims, and again to confirm that no row still points to a victim.
@@ -39,14 +41,14 @@ const MOVES_PER_SYNC: usize = 256;
 const BYTES_PER_SYNC: u64 = 8 << 20;
 /// Minimum free space in bytes that compaction leaves on the disk.
 const SPARE_BYTES: u64 = 1 << 20;
-/// Divisor of the disk size that caps the free space that compaction leaves. The cap is half of the
-/// largest possible free space reserve (`headroom.rs`).
+/// The free space that compaction must leave is capped at the disk size divided by this value. The
+/// cap is half of the largest possible free space reserve (`headroom.rs`).
 const SPARE_DISK_DIVISOR: u64 = 16;
 /// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
 /// takes minutes with a hundred million extents.
 const VICTIMS_MAX: usize = 32;
-/// Initial backoff for a segment that holds an unreadable chunk, counted in compaction steps that
-/// found no work. The backoff doubles up to the maximum below, because each retry scans the index.
+/// Initial backoff for a segment with an unreadable chunk. The unit is idle compaction steps. The
+/// backoff doubles up to the maximum below, because each retry scans the index.
 const CORRUPT_BACKOFF_MIN: u32 = 6;
 const CORRUPT_BACKOFF_MAX: u32 = 360;
 
@@ -245,7 +247,7 @@ impl CompactionState {
     }
 
     /// Skips a segment for a while. A pending deletion will soon commit or fail. An unreadable
-    /// chunk may become readable soon (after a loose cable, for example), later or never.
+    /// chunk may become readable soon (if a cable was loose, for example), later or never.
     fn defer(&mut self, number: SegmentNumber, live: u64, reason: DeferReason) {
         let before = self.deferred.get(&number).filter(|deferred| deferred.live == live);
         let doubled = before.map_or(0, |deferred| deferred.backoff.saturating_mul(2));

@@ -102,7 +102,7 @@ impl SegmentFiles {
         open.removed.insert(number);
         let file = open.files.remove(&number);
         // Closing a removed file frees its blocks and can wait for the disk. Request threads take
-        // this lock.
+        // the cache's lock, so the file is closed outside that lock.
         drop(open);
         drop(file);
         Ok(())

@@ -3,15 +3,16 @@
 //! Compaction must copy data before it frees space, and the metadata store needs space to record a
 //! deletion. If clients could fill the disk, no space could ever be freed again, so their writes
 //! are rejected when only the reserve is left. Repair later fetches the writes that other replicas
-//! accepted in the meantime. Those could also exhaust the disk, so repair may use only one segment
-//! of the reserve.
+//! accepted in the meantime. These repair writes could also exhaust the disk, so repair may use
+//! only one segment of the reserve.
 //!
 //! # Why the reserve is sufficient
-//! Clients leave two segments plus the working space of the metadata store (one flush, and a
-//! write-ahead log of the same size). Repair leaves one segment plus the same working space.
-//! Compaction leaves space for one flush, and copies less than one segment per victim, because a
-//! fully live segment is never selected. It can therefore process a victim even if deletions have
-//! since grown the metadata store by one flush, and each victim frees more space than it uses.
+//! Client writes must leave enough free space for two segments plus the working space of the
+//! metadata store (one flush, and a write-ahead log of the same size). Repair leaves one segment
+//! plus the same working space. Compaction leaves space for one flush, and copies less than one
+//! segment per victim (a segment selected for compaction), because a fully live segment is never
+//! selected. Compaction can therefore process a victim even if deletions have since grown the
+//! metadata store by one flush, and each victim frees more space than it uses.
 //!
 //! The reserve fits in an eighth of the disk, because small disks use smaller segments and write
 //! buffers (`node/sizes.rs`). It is 24 MiB on a 256 MiB disk, 96 MiB on 1 GiB, 384 MiB on 10 GiB,

@@ -1,7 +1,8 @@
 //! The chunk index format. An extent's chunk locations are stored as *runs*. A run is a sequence of
 //! adjacent chunks of equal length in one segment.
 //!
-//! The same encoding is used in the seal and as the value of the `Family::Chunks` row.
+//! The same encoding is used in the seal (the extent's commit record in the log) and as the value
+//! of the `Family::Chunks` row.
 
 use std::ops::Range;
 

@@ -53,7 +53,8 @@ pub struct VerifiedExtent {
 
 impl SegmentLog {
     /// Lists up to `max` extents on this disk after `after`, ordered by id and fragment. Pass
-    /// `None` for the first page and the last entry for the next page. An empty page marks the end.
+    /// `None` to get the first page. To get the next page, pass the last entry of the previous
+    /// page. An empty page marks the end.
     ///
     /// # Errors
     /// Returns an error if the index cannot be read.

@@ -259,11 +259,12 @@ impl SegmentLog {
     /// extent's bytes are dead and compaction reclaims them. Nothing changes if the batch is
     /// dropped or fails. The caller must update the row in `Family::Extents` in the same batch.
     ///
-    /// The caller must write this batch or a clone of it, because the batch pins the extent against
-    /// compaction until then.
+    /// The caller must write this batch or a clone of it, because compaction cannot move the extent
+    /// while the batch is pending.
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         // Recovery replays only seals whose rows were not yet durable. Once this batch is durable,
-        // the rows of the extent's seal are too, so recovery cannot resurrect the extent.
+        // the rows derived from the extent's seal are also durable, so recovery cannot resurrect
+        // the extent.
         self.inner.usage.delete_extent(FragmentKey { extent, fragment }, batch);
     }
 

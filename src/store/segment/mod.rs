@@ -16,12 +16,12 @@
 //! - *Power fails during a write.* The tail of the last segment may be any mix of old and new
 //!   bytes, but nothing after the last sync was acknowledged. Recovery truncates bytes that fail
 //!   their checksum and have no valid seal after them. Chunks without a seal become dead bytes.
-//! - *Bytes are corrupted, or a file is truncated.* Bytes that fail their checksum were once synced
-//!   if they are before the surviving position, before a valid seal or in an older segment. They
-//!   are retained, reported and counted as corruption, and the scan resumes at the next valid
-//!   header. An extent whose seal may have been in the corrupt range returns `Damaged` and is never
-//!   reported as absent. Writing continues in a new segment. Startup does not check the bytes
-//!   before the position; reads detect corruption there.
+//! - *Bytes are corrupted, or a file is truncated.* Bytes are known to have been synced if they are
+//!   before the surviving position, before a valid seal or in an older segment. If such bytes fail
+//!   their checksum, they are retained, reported and counted as corruption. The scan then resumes
+//!   at the next valid header. An extent whose seal may have been in the corrupt range returns
+//!   `Damaged` and is never reported as absent. Writing continues in a new segment. Startup does
+//!   not check the bytes before the position; reads detect corruption there.
 //! - *A seal survives a crash but one of its chunks does not.* It is unknown whether the extent was
 //!   acknowledged, so reads of that chunk return `Damaged`.
 //! - *A read is misdirected*, or a client stores bytes that look like a record or a whole segment
@@ -32,11 +32,12 @@
 //! - *Clients fill the disk.* Their writes are rejected with `Full` while compaction and the
 //!   metadata store still have enough space to free more.
 //! - *Too many files are open.* Only the operation that needs another file fails. An extent that
-//!   needs a new segment is rejected, a chunk is not treated as corrupt, and a retry may succeed.
+//!   needs a new segment is rejected. A chunk whose segment cannot be opened is not treated as
+//!   corrupt. In both cases, a retry may succeed.
 //! - *A sync fails.* The kernel may mark the pages as clean, so a second sync would falsely report
 //!   success. The log stops and acknowledges nothing until the node restarts. Recovery rewrites the
 //!   bytes that were not known to be durable (`tail_rewrite.rs`) before it relies on them.
-//! - *The index cannot be written after the sync.* The seal returns that error. Like any failed
+//! - *The index cannot be written after the sync.* The seal returns that error. As with any failed
 //!   write, the extent may or may not exist after a restart.
 //! - *A writer is cancelled.* Its extent is abandoned, and the unsealed chunks become dead bytes.
 //! - *An extent is sealed again*, after repair of a corrupt chunk or a move by compaction. The new
@@ -59,8 +60,8 @@
 //!   whose row was not moved stays in the log, but recovery applies it only to an existing row, so
 //!   it cannot resurrect the extent. (Resolving this race in the row committer would make every
 //!   batch on the node depend on compaction.)
-//! - *The extent is sealed again.* Both operations go through the single writer, and a row is moved
-//!   only if it is still the row whose chunks were copied.
+//! - *The extent is sealed again.* The seal and the move both go through the single writer, and a
+//!   row is moved only if it is still the row whose chunks were copied.
 //! - *The extent is still being written.* No row refers to its chunks yet, but the writer tracks
 //!   them and their segments are retained.
 //! - *A reader has looked up the old location.* The bytes at that location never change. If the
@@ -76,10 +77,10 @@
 //! 1. A seal is acknowledged only after the seal and all its chunks have been synced.
 //! 2. Rows are derived from a seal only after that sync, so every extent in the index is durable.
 //! 3. Recovery is idempotent.
-//! 4. A segment is removed only when no row points to it and no row can do so later. This requires
-//!    that the durable position is past the segment, so that no replayed seal refers to it, and
-//!    that no open extent has chunks in it. After both conditions hold, a scan of the whole index
-//!    must find no reference to the segment.
+//! 4. A segment is removed only when no row points to it and no row can point to it later. This
+//!    requires two conditions. First, the durable position is past the segment, so that no replayed
+//!    seal refers to the segment. Second, no unsealed extent has chunks in the segment. After both
+//!    conditions hold, a scan of the whole index must find no reference to the segment.
 //! 5. Compaction never creates a row. It only replaces a row with one that points to identical
 //!    bytes.
 //! 6. An extent's row in `Family::Fresh` is written together with the rows of a seal, and never by

@@ -350,9 +350,9 @@ impl Recovery<'_> {
     ) -> Result<(), StoreError> {
         let row = rows.current(seal.key)?;
         let before = row.as_deref().and_then(sealed_runs);
-        // A power failure may have preserved a seal but lost one of its chunks. The older bytes
-        // still exist, because their segment is removed only after the log position has passed this
-        // seal.
+        // A power failure may have preserved a seal but lost one of its chunks. The bytes of the
+        // extent's previous seal still exist, because their segment is removed only after the log
+        // position has passed this seal.
         if let Some(before) = &before
             && !self.is_intact(&seal, Some(before))?
         {
@@ -391,7 +391,8 @@ impl Recovery<'_> {
         Ok(shared_index.find_disk(key)?.filter(|disk| *disk != self.disk))
     }
 
-    /// Returns whether every chunk of `seal` whose location differs from `before` is readable.
+    /// Returns whether the chunks of `seal` are readable. Chunks that have the same location in
+    /// `before` are not checked.
     fn is_intact(&self, seal: &FoundSeal, before: Option<&Runs>) -> Result<bool, StoreError> {
         let Some(runs) = sealed_runs(&seal.row) else { return Ok(false) };
         let mut old = before.into_iter().flat_map(Runs::iter);

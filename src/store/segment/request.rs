@@ -29,8 +29,8 @@ pub(super) enum Work {
     Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<ChunkLocation>> },
     /// Makes copies durable, replaces the index rows and returns the number of moved rows.
     Move { moves: Vec<Move>, reply: Reply<u64> },
-    /// Makes all rows and the log position durable. Returns the members of `segments` that cannot
-    /// gain new references.
+    /// Makes all rows and the log position durable. Returns the members of `segments` to which no
+    /// new index row can point.
     Checkpoint { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
 }
 

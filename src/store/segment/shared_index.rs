@@ -2,8 +2,8 @@
 //! stored on only one disk.
 //!
 //! An extent has a single extent record, which states which fragment the stored bytes are. When an
-//! extent is sealed, its new index row therefore replaces its rows for all other disks, in the same
-//! batch that writes the extent record.
+//! extent is sealed, its new index row therefore replaces its rows for all other disks. One batch
+//! makes this change and writes the extent record.
 //!
 //! # Invariants
 //! 1. An extent has at most one row in `Family::Chunks`.

@@ -6,8 +6,9 @@
 //! bytes back to the same offsets, so that the next sync really persists them. A crash during the
 //! rewrite is harmless.
 //!
-//! Only the part of the last segment after the stored log position needs this, because a position
-//! is written after a sync and each segment is synced before the next one is created.
+//! Only the part of the last segment after the stored log position needs the rewrite. All earlier
+//! bytes are durable, because a position is written only after a sync and each segment is synced
+//! before the next one is created.
 
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
-//! The queue of unregistered extents. It tracks the keys of `Family::Fresh` in memory to avoid
-//! scans.
+//! The queue of unregistered extents, which are durable on this node but not yet in the replicated
+//! extent table. The queue tracks the keys of `Family::Fresh` in memory to avoid scans.
 //!
 //! Every seal writes a row to that column family, and the row is deleted a moment later. A scan
-//! must skip all deleted rows until RocksDB compacts them, so it would get slower with every PUT.
-//! The column family is therefore scanned only when the in-memory set is incomplete: after a
+//! must skip all deleted rows until RocksDB compacts them, so scans would get slower with every
+//! PUT. The column family is therefore scanned only when the in-memory set is incomplete: after a
 //! restart, or after the set has overflowed.
 //!
 //! # Invariants
@@ -93,8 +93,8 @@ impl UnregisteredQueue {
         self.pending_in_memory(meta, max)
     }
 
-    /// Returns the first `max` keys in memory that have a row, and removes the keys without a row
-    /// that it passes.
+    /// Returns the first `max` keys in memory that have a row. Any key that turns out to have no
+    /// row is removed from memory.
     fn pending_in_memory(
         &self,
         meta: &dyn MetaStore,

@@ -10,8 +10,8 @@
 //! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the
 //!    batch and all its clones have been written or dropped.
 //! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
-//!    record is deleted only while the record is still missing. The check and the write happen
-//!    under one lock, which deleting and sealing an extent also take.
+//!    record is deleted only while the record is still missing. In both cases, the check and the
+//!    write happen under one lock. That lock is also taken to delete or seal an extent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use crate::store::error::StoreError;
 use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use crate::types::DiskId;
 
-/// Estimated size of a seal in bytes; a seal with a long object key is about 1 KiB. A moved extent
-/// is sealed again, so if seals counted as dead bytes, a segment of tiny extents would be compacted
-/// forever.
+/// Estimated size of a seal in bytes; a seal with a long object key is about 1 KiB. Seals must
+/// count as live bytes, because compaction writes a new seal for each moved extent. Otherwise a
+/// segment of tiny extents would be compacted forever.
 const SEAL_BYTES: u64 = 1024;
 
 /// Number of unpinned extents that are recounted on each deletion.
@@ -127,8 +127,8 @@ impl UsageState {
         }
     }
 
-    /// Counts `after` as the extent's live bytes and subtracts its previous runs. These are
-    /// `before`, unless the extent has an entry in `pinned`.
+    /// Counts `after` as the extent's live bytes and subtracts its previous runs. The previous runs
+    /// come from the extent's entry in `pinned` if it has one, and otherwise from `before`.
     fn recount(&mut self, key: FragmentKey, before: &Runs, after: Runs) {
         self.count(&after);
         match self.pinned.get_mut(&key) {

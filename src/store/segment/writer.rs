@@ -195,7 +195,8 @@ impl Writer {
             return;
         }
         if !self.open.contains_key(&key) && self.open.len() >= self.options.open_extents_max {
-            // The extent is not opened, so its seal fails with missing chunks.
+            // The writer does not track this extent, so sealing it later fails because its chunks
+            // are missing.
             tracing::warn!(extent = %key.extent, "rejected an extent because too many extents are being written");
             return;
         }

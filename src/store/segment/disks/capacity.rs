@@ -1,8 +1,8 @@
 //! The capacity limit of a node, for nodes that may store less than their disks can hold.
 //!
 //! Live bytes and the metadata store count toward the limit. Dead bytes do not, so a deletion frees
-//! capacity before compaction runs. Repair later fetches the writes that a quorum accepted while
-//! this node rejected them, and may exceed the limit by one sixteenth.
+//! capacity before compaction runs. A quorum may accept a write that this node rejects. Repair
+//! later fetches such writes, and may exceed the limit by one sixteenth.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -63,8 +63,8 @@ impl Disks {
         *self.inner.limit.0.lock()
     }
 
-    /// Checks that a disk has free space for extents beyond the reserve for compaction and
-    /// deletion, and counts `bytes` as used.
+    /// Checks that a disk has free space for extents, and counts `bytes` as used. The space
+    /// reserved for compaction and deletion does not count as free.
     ///
     /// # Errors
     /// Returns [`StoreError::Full`] if no disk has free space or the node is at its capacity, and

@@ -38,7 +38,7 @@ pub(super) struct Label {
 
 /// The contents of a configured directory.
 pub(super) enum DirectoryContents {
-    /// A disk that is in the roster.
+    /// A disk that is in the roster, which is the node's stored list of disks.
     Known(DiskId, Arc<dyn Disk>),
     /// The directory is empty.
     Blank(Arc<dyn Disk>),
@@ -57,8 +57,8 @@ pub(super) struct DiscoveredDisk {
 /// The result of disk discovery at startup.
 pub(super) struct Discovery {
     pub(super) disks: Vec<DiscoveredDisk>,
-    /// Directories that neither hold a disk nor belong to a missing one, with the reason why each
-    /// is unused.
+    /// Unused directories, each with the reason why it is unused. The directory of a missing disk
+    /// is not included.
     pub(super) unused: BTreeMap<String, String>,
 }
 

@@ -22,14 +22,14 @@ use crate::types::{DiskId, ExtentId};
 /// Maximum number of chunks that a move holds in memory.
 const MOVE_BATCH_CHUNKS: u32 = 4;
 
-/// Number of consecutive checks that must find an online disk empty before it is released. The
-/// minimum gives in-flight seals time to complete. The maximum applies instead while any write to
-/// the disk is still unfinished.
+/// Number of consecutive checks that must find an online disk empty before it is released.
+/// `EMPTY_CHECKS_MIN` gives in-flight seals time to complete. `EMPTY_CHECKS_MAX` applies instead
+/// while any write to the disk is still unfinished.
 const EMPTY_CHECKS_MIN: u32 = 2;
 const EMPTY_CHECKS_MAX: u32 = 300;
 
-/// A key in `Family::Local` that exists while a disk is offline and some of its extents have not
-/// yet been flagged as missing, which is how repair learns that it must fetch them.
+/// A key in `Family::Local`. It exists while an offline disk has extents that are not yet flagged
+/// as missing. Repair fetches an extent only after it has been flagged.
 pub(super) const UNFLAGGED_KEY: &[u8] = b"disks|unflagged";
 
 /// Returns whether this node may be missing extents that are not yet flagged as missing. They could
@@ -66,8 +66,8 @@ impl Drop for MoveGuard<'_> {
 }
 
 impl Disks {
-    /// Returns the online disks that have a label. The data directory has no label, because its
-    /// loss makes the metadata store fail.
+    /// Returns the online disks that have a label. The data directory needs no label file, because
+    /// the metadata store fails if that directory is lost.
     #[must_use]
     pub fn to_probe(&self) -> Vec<DiskId> {
         let disks = self.online_logs().into_iter().map(|log| log.disk());
@@ -200,8 +200,8 @@ impl Disks {
         Some(MoveGuard { disks: self, key, to })
     }
 
-    /// Counts the extents left on a draining disk, which scans the whole index. If none are left,
-    /// closes the disk's files and completes its retirement if it is retiring.
+    /// Counts the extents left on a draining disk by scanning the whole index. If none are left,
+    /// closes the disk's files. An empty disk that is retiring then becomes retired.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
@@ -265,8 +265,8 @@ impl Disks {
         let working = slot.online_log().cloned();
         self.fence(&slot);
         if self.count_extents(disk)? > 0 {
-            // A seal completed before the fence. The disk is now offline, so repair fetches that
-            // extent, from this disk if it is readable.
+            // A seal completed before the fence. The disk is now offline, so repair fetches the
+            // sealed extent. Repair reads it from this disk if the disk is still readable.
             return Ok(());
         }
         self.close(disk);

@@ -2,8 +2,8 @@
 //! metadata store.
 //!
 //! The data directory always has a log, in `segments/`. Each additional disk is identified by an
-//! id, never by its path. The id is stored in the disk's label file and in the roster in the
-//! metadata store.
+//! id, never by its path. The id is stored in the disk's label file and in the roster, which is the
+//! list of disks in the metadata store.
 //!
 //! # Failure handling
 //! - *A write or sync fails, or a disk hangs or disappears.* Its log stops and the disk goes
@@ -14,15 +14,15 @@
 //!   nothing, even if it holds the last replica.
 //! - *An empty directory is found in place of a disk.* It is used only after an operator confirms
 //!   that it replaces the disk.
-//! - *The node crashes while extents are being moved.* A move is a seal on another disk, and is
-//!   replayed like any other seal.
+//! - *The node crashes while extents are being moved.* A move writes a seal (the extent's commit
+//!   record) on another disk, and recovery replays that seal like any other.
 //! - *The node has only one disk.* That disk never goes offline. If it stops, the node rejects
 //!   writes and continues to serve reads.
 //!
 //! # Invariants
 //! 1. No index row is deleted because of the state of its disk.
-//! 2. A disk is retired only when no row points to it and no row can do so later. Its files are
-//!    removed only after the retirement is durable.
+//! 2. A disk is retired only when no row points to it and no row can point to it later. Its files
+//!    are removed only after the retirement is durable.
 
 mod capacity;
 mod discovery;

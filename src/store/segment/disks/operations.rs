@@ -147,8 +147,8 @@ impl Disks {
         .await
     }
 
-    /// Initializes the directory `name` as a new disk, and marks its previous disks as retiring in
-    /// the same write. Blocks the calling thread.
+    /// Initializes the directory `name` as a new disk, and marks the disks that were previously in
+    /// that directory as retiring in the same write. Blocks the calling thread.
     fn install_replacement(&self, name: &str) -> Result<DiscoveredDisk, DiskChangeError> {
         let (dependencies, mut changes) = (&self.inner.dependencies, Batch::new());
         let old = self.close_previous_disks(name)?;
@@ -189,8 +189,8 @@ impl Disks {
         Ok(new)
     }
 
-    /// Closes the previous disks of the directory `name`, which releases its lock, and returns
-    /// their ids. Blocks the calling thread.
+    /// Closes the disks that were previously in the directory `name`, and returns their ids.
+    /// Closing them releases the directory's lock. Blocks the calling thread.
     fn close_previous_disks(&self, name: &str) -> Result<Vec<DiskId>, DiskChangeError> {
         let is_in_directory =
             |slot: &&Slot| slot.entry.directory == name && slot.entry.role != Role::Retired;

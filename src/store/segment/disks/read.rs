@@ -150,8 +150,8 @@ impl Disks {
         }
     }
 
-    /// Returns up to `max` sealed extents from all disks that are waiting to be
-    /// [registered](Self::registered).
+    /// Returns up to `max` sealed extents that are waiting to be [registered](Self::registered),
+    /// across all disks.
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be read.

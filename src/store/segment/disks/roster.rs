@@ -37,8 +37,8 @@ pub(super) enum Role {
     InUse,
     /// The disk accepts no new extents, and its extents are being moved to the other disks.
     Retiring,
-    /// The disk is empty. Its entry remains while its directory is configured, because that
-    /// directory looks like a new disk once it is unmounted.
+    /// The disk is empty. Its entry remains while its directory is configured, because the
+    /// directory would otherwise be mistaken for a new disk after this disk is unmounted.
     Retired,
 }
 

@@ -20,8 +20,8 @@ const ROUTES_MAX: usize = 16_384;
 #[derive(Clone)]
 pub(super) enum Route {
     To(DiskId),
-    /// The chunks are discarded and the seal returns this error, which is also how a full log
-    /// behaves.
+    /// The chunks are discarded, and sealing the extent returns this error. A log on a full disk
+    /// behaves in the same way.
     Rejected(StoreError),
     /// The extent is being moved. Other writers are rejected, because their chunks would be mixed
     /// into the copy.
@@ -159,7 +159,7 @@ impl Disks {
     }
 
     /// Selects a log by `hash`, ignoring the disk `excluded`. If all disks are full, returns a log
-    /// that will report that error.
+    /// that will reject the write as full.
     pub(super) fn choose_log(
         &self,
         hash: u32,
