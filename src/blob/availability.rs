@@ -20,7 +20,7 @@ pub enum Availability {
     Lost,
 }
 
-/// What one node stores of one extent. Fragment 0 is a full replica.
+/// The state of one extent on one node. Fragment 0 is a full replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LocalState {
     /// The node has no usable bytes.

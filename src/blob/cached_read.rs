@@ -29,7 +29,7 @@ struct CachedRead {
     extents: Vec<PlacedExtent>,
     /// The byte range that remains to be read.
     range: Range<u64>,
-    /// The index of the current extent. `start` is that extent's offset in the body.
+    /// The index of the current extent. The field `start` is that extent's offset in the body.
     extent_index: usize,
     start: u64,
     current: Option<(CachedExtent, ReadProgress)>,

@@ -28,7 +28,8 @@ const BYTES_PER_SECOND: u64 = 64 << 20;
 const LOW_SPACE_PERCENT: u64 = 85;
 
 /// The disk usage threshold that replaces `LOW_SPACE_PERCENT` while any node in the cluster is
-/// full. It is lower because a small disk starts to reject large objects at a much lower usage.
+/// full. This threshold is lower because a small disk starts to reject large objects long before
+/// its usage reaches `LOW_SPACE_PERCENT`.
 const URGENT_PERCENT: u64 = 50;
 
 /// Minimum percentage of dead bytes for compacting a segment when space is low.

@@ -6,10 +6,10 @@
 //!   Every disk is probed every two seconds.
 //! - *A disk hangs.* Its probe times out after one minute. Reads switch to other nodes before then,
 //!   and the number of reads that wait for one disk is limited.
-//! - *A disk is offline.* The rows of all its extents are flagged as missing. This queues them for
-//!   the fetcher and prevents their partitions from being verified in sync. No partition can be
-//!   verified until the last row is flagged. The fetcher then copies replicas and rebuilds
-//!   fragments as it does after corruption.
+//! - *A disk is offline.* The rows of all its extents are flagged as missing. The flag queues each
+//!   extent for the fetcher, and prevents anti-entropy from reporting the extent's partition as in
+//!   sync. No partition can be verified until the last row is flagged. The fetcher then copies
+//!   replicas and rebuilds fragments as it does after corruption.
 //! - *A chunk that must be moved is corrupt.* Its extent is fetched instead.
 //! - *The other disks fill up, or the node crashes.* The position of a pass is not stored. The
 //!   index shows the remaining extents, and the next pass continues with them.
@@ -54,7 +54,8 @@ const PROBE_SECONDS_MAX: u32 = 60;
 /// Polling interval for disks to drain, and the minimum pause between two passes over a disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Ratio of the pause after a pass to the duration of the full index scan that ends the pass.
+/// Each pass ends with a full index scan. The pause after the pass is the duration of that scan
+/// multiplied by this factor.
 const SCAN_PAUSE_FACTOR: u32 = 10;
 
 /// Number of extents flagged concurrently, so that their rows share commits.
@@ -225,8 +226,8 @@ impl DiskRecovery {
         source: DrainingDisk,
     ) -> Result<u64, ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else {
-            // This is the remnant of an upload that a crash interrupted. If a live row needs it,
-            // that row is already flagged.
+            // This is the remnant of an upload that a crash interrupted. If the extent has a live
+            // row, that row is already flagged as missing.
             self.context.segments.forget_unsealed(extent, LOCAL_SLOT).await?;
             return Ok(0);
         };

@@ -17,8 +17,8 @@ pub const EXTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Maximum number of chunks read from disk in one call on a blocking thread.
 pub(super) const READ_BATCH_CHUNKS: u32 = 4;
 
-/// The fragment number under which the segment log stores this node's part of any extent. The
-/// extent record states whether that part is a full replica or a fragment.
+/// The fragment number in the segment log's key. It is the same for this node's part of every
+/// extent. The extent record states whether that part is a full replica or a fragment.
 pub(super) const LOCAL_SLOT: u8 = 0;
 
 /// A reference to an extent, as stored in an object record.
@@ -68,14 +68,16 @@ pub struct Origin {
     pub object: ObjectName,
 }
 
-/// The record that a replica stores in the seal of an extent.
+/// The record that a replica stores in the seal of an extent, which is the extent's commit record
+/// in the segment log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentRecord {
     /// Length of the whole extent in bytes.
     #[serde(rename = "l")]
     pub length: u64,
-    /// The routing key, which is hashed to find the extent's replicas. It is the extent id or, for
-    /// an attached body, the object's routing key.
+    /// The routing key, which is hashed to find the extent's replicas. It is normally the extent
+    /// id. An attached body, which is stored on the replicas of its object record, uses the
+    /// object's routing key.
     #[serde(rename = "r", with = "serde_bytes")]
     pub routing: Vec<u8>,
     /// The replication factor of the object's rows, and of the extent unless it is erasure-coded.

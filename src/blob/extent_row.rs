@@ -1,8 +1,8 @@
 //! The replicated extent row, which records whether an extent should exist, and its merge rule.
 //!
-//! Each replica derives the live row from the record in its own seal, so all replicas have the same
-//! row without communicating. The only later transition is from live to deleted, and a deleted row
-//! stays deleted regardless of later writes.
+//! Each replica derives the live row from its own seal (the extent's commit record in the segment
+//! log), so all replicas have the same row without communicating. The only later transition is from
+//! live to deleted, and a deleted row stays deleted regardless of later writes.
 
 use serde::{Deserialize, Serialize};
 
@@ -139,8 +139,8 @@ impl Record for ExtentRow {
     }
 
     fn can_lose(&self) -> bool {
-        // An extent row never loses a write that would have to be retried. A tombstone wins even
-        // without a newer version, and it is correct for a live row to lose to a tombstone.
+        // A write to an extent row never has to be retried after it loses a merge. A tombstone wins
+        // even without a newer version, and it is correct for a live row to lose to a tombstone.
         false
     }
 

@@ -1,5 +1,6 @@
 //! The write of one extent: it selects the replicas, streams chunks or fragments to them in
-//! parallel, and waits until enough of them have sealed the extent.
+//! parallel, and waits until enough replicas have sealed (durably committed) the extent. The stream
+//! to one node is called a lane.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
 use super::wire::STALL_MAX;
 
-/// Maximum number of extent ids generated in search of one whose replicas are all up.
+/// Maximum number of extent ids generated in search of an id whose replicas are all up.
 const ID_ATTEMPTS_MAX: usize = 16;
 
 /// How long to wait for the last fragment if the extent needs it to survive the loss of a zone.
@@ -47,8 +48,8 @@ pub(super) struct ExtentWrite {
     chunks: u32,
     lanes: Vec<Lane>,
     errors: Vec<(NodeId, FailureCause)>,
-    /// All pieces sent so far, for replay to a fallback node. It is `None` once they exceed the
-    /// capacity of a lane.
+    /// All pieces sent so far, for replay to a fallback node. The field is `None` once the pieces
+    /// exceed the capacity of a lane.
     replay: Option<Vec<Piece>>,
     /// Live fallback nodes that can take over a lane, in order of preference.
     fallbacks: VecDeque<NodeId>,
@@ -266,8 +267,8 @@ impl ExtentWrite {
     }
 
     /// Waits for capacity in a lane's queue, and returns whether the piece was queued. `others` is
-    /// the number of other lanes. If they form a quorum, the call does not wait for an unresponsive
-    /// node.
+    /// the number of other lanes. If those lanes form a quorum, the call does not wait for an
+    /// unresponsive node.
     async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
         let clock = &*self.context.coordinator.site().clock;
         let transport = self.context.coordinator.transport();

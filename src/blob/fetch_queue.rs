@@ -1,10 +1,11 @@
 //! The write hook of the extent table, and the durable queue of extents that this node must fetch.
 //!
 //! # Failure handling
-//! - *A live row arrives without its bytes.* One batch flags the row and queues a fetch, so neither
-//!   change can be lost without the other.
-//! - *The bytes arrive after their row, or while it is being written.* The row is re-evaluated
-//!   after the seal (`Replica::refresh`), which clears the flag and the queued fetch.
+//! - *A live row arrives without its bytes.* One batch flags the row as missing its bytes and
+//!   queues a fetch, so neither change can be lost without the other.
+//! - *The bytes arrive after their row, or while it is being written.* After the extent is sealed
+//!   (committed to disk), `Replica::refresh` re-evaluates the row. This clears the flag and the
+//!   queued fetch.
 //! - *The extent is deleted while its bytes are still arriving.* The row is also re-evaluated after
 //!   that seal, and the bytes are deleted.
 //! - *A chunk is corrupt.* The extent becomes *suspect*. Its row is flagged as if the bytes were
@@ -32,7 +33,8 @@ use super::extent::{LOCAL_SLOT, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::stranded::StrandedSet;
 
-/// Maximum number of suspect extents. A later read or scrub detects any further ones again.
+/// Maximum number of suspect extents. Further corrupt extents are not recorded, but a later read or
+/// scrub detects them again.
 const SUSPECTS_MAX: usize = 100_000;
 
 /// The reason why an extent must be fetched.

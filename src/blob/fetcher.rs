@@ -1,4 +1,5 @@
-//! The extent fetcher. It copies extents that this node should store but lacks from other nodes.
+//! The extent fetcher. When this node lacks an extent that it should store, the fetcher copies that
+//! extent from another node.
 //!
 //! # Failure handling
 //! - *The source node crashes or has a corrupt chunk.* The fetch resumes at the same chunk on the
@@ -105,8 +106,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(500);
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
-/// The backoff at which an extent without any intact copy is logged as a warning. Before that, the
-/// extent has usually just been freed and its tombstone has not arrived yet.
+/// The backoff at which the fetcher warns that an extent has no intact copy. At shorter backoffs,
+/// the extent has usually just been freed and its tombstone has not arrived yet.
 const LOSS_WARNING_DELAY: Duration = Duration::from_secs(60);
 
 /// Timeout for fetching one extent.
@@ -122,11 +123,11 @@ struct Backoff {
     sources: Sources,
 }
 
-/// The cluster state that determines the nodes that can provide an extent.
+/// The cluster state that determines which nodes can provide an extent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Sources {
     epoch: Epoch,
-    /// One bit for each node of the partition's preference list that is up.
+    /// One bit for each node in the partition's preference list. The bit is set if the node is up.
     live: u64,
 }
 
@@ -150,7 +151,7 @@ pub struct FetchStats {
     pub bytes: u64,
 }
 
-/// The component that repairs the extents in the fetch queue from other nodes. Cloning is cheap.
+/// The component that repairs queued extents by copying them from other nodes. Cloning is cheap.
 #[derive(Clone)]
 pub struct ExtentFetcher {
     context: Arc<BlobContext>,
@@ -341,7 +342,8 @@ impl ExtentFetcher {
     }
 
     /// Returns whether more than `tolerated` queued extents of `partition` satisfy the predicate
-    /// `counts`, which receives the failure of each extent's last fetch, if any.
+    /// `counts`. The predicate receives the reason why the extent's last fetch failed, if it
+    /// failed.
     async fn backlog_exceeds(
         &self,
         partition: Partition,

@@ -2,10 +2,10 @@
 //! buffer.
 //!
 //! All transfers from a peer share one connection, and unread data counts against that connection's
-//! receive window. A download with a slow client may read nothing for a long time. If its chunks
-//! waited in the stream, about thirty such clients would block all traffic from that peer. The
-//! reader therefore announces how many chunks it can buffer, and reads every chunk as soon as it
-//! arrives.
+//! receive window. A download with a slow client may read nothing for a long time. If the chunks of
+//! such downloads waited in their streams, about thirty such clients would block all traffic from
+//! that peer. The reader therefore announces how many chunks it can buffer, and reads every chunk
+//! as soon as it arrives.
 
 use std::ops::Range;
 

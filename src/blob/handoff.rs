@@ -1,4 +1,5 @@
-//! Extent handoff. It sends an extent that this node stored on behalf of a replica to that replica.
+//! Extent handoff. When this node has stored an extent on behalf of a replica, handoff sends the
+//! extent to that replica.
 
 use std::sync::Arc;
 
@@ -140,9 +141,9 @@ impl<'a> ExtentHandoff<'a> {
     }
 
     /// Returns whether this node's fragment is redundant, which is the case if the node has no
-    /// fragment or a replica has an intact copy of the same fragment. This check is needed because,
-    /// if the writer crashed before enough fragments were sealed, the other replicas can never
-    /// rebuild theirs.
+    /// fragment or a replica has an intact copy of the same fragment. The check does not wait for
+    /// every replica to have a fragment. If the writer crashed before enough fragments were sealed,
+    /// the missing fragments can never be rebuilt.
     async fn is_fragment_redundant(&self, extent: ExtentId, code: Code) -> Result<bool, String> {
         let local = self.context.sealed_record(extent).map_err(|error| error.to_string())?;
         let Some(local) = local else { return Ok(true) };

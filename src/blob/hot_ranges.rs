@@ -95,7 +95,7 @@ impl HotRanges {
         now: Monotonic,
         read: impl FnOnce() -> Chunks,
     ) -> Chunks {
-        // Each end of the range may retain a whole chunk.
+        // Each end of the range may be a slice that keeps a whole chunk in memory.
         let bytes = range.end.saturating_sub(range.start).saturating_add(2 * CHUNK_BYTES as u64);
         let bytes = bytes.min(extents.iter().map(|extent| extent.length).sum());
         let mut counts = self.counts.lock();

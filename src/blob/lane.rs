@@ -1,5 +1,5 @@
-//! Write lanes. A lane is a bounded queue and a task that stream the chunks and seal of one extent
-//! to one node.
+//! Write lanes. A lane consists of a bounded queue and a task. It streams one extent to one node:
+//! first the chunks, and then the seal that commits them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,7 +191,7 @@ async fn remote_lane(
         match timeout_at(&*site.clock, until, sent).await {
             Some(Ok(())) => {}
             Some(Err(error)) => {
-                // A node that stops reading sends the reason first, such as a full disk.
+                // Before a node stops reading, it sends the reason, such as a full disk.
                 let until = deadline_in(&*site.clock, ERROR_REPLY_TIMEOUT);
                 let reply = timeout_at(&*site.clock, until, stream.receiver.next()).await;
                 let reason = reply.and_then(|reply| lane_result(&reply.ok()??).err());

@@ -7,7 +7,8 @@
 //!
 //! # Invariants
 //! 1. An extent is written once and never changes. Its id is never reused.
-//! 2. An extent counts as written when W of its replicas have synced its chunks and its seal.
+//! 2. An extent counts as written when W of its replicas have synced its chunks and its seal, which
+//!    is the extent's commit record. W is the write quorum.
 //! 3. A chunk is verified when it is read from disk, and again by the gateway that serves it (I5).
 //! 4. If the bytes of a live object record are missing or corrupt, the read fails. It never returns
 //!    an empty body.
@@ -23,8 +24,9 @@
 //!   committed.
 //! - *The source of a read crashes or has a corrupt chunk.* The reader resumes at the same chunk on
 //!   the next replica.
-//! - *A client reads slowly or stops reading.* Its reader requests only the chunks that it can
-//!   buffer, so it does not block other transfers. Its read-ahead buffer is dropped.
+//! - *A client reads slowly or stops reading.* The reader requests only the chunks that it can
+//!   buffer, so the client does not block other transfers. If the client stops reading, the
+//!   read-ahead buffer is dropped.
 //! - *A replica's bytes are missing or corrupt.* One batch flags the replica's extent row and
 //!   queues a fetch. The fetcher then copies the bytes from any node that has them intact.
 //! - *An extent is no longer referenced.* Its row is marked as deleted. Each replica deletes the

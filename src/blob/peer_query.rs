@@ -1,4 +1,4 @@
-//! Queries for what one node stores of one extent.
+//! Queries that ask one node whether it stores an extent, and which fragment it stores.
 
 use crate::codec::{decode_message, encode_message};
 use crate::env::deadline_in;
@@ -28,7 +28,7 @@ pub(super) async fn node_has_extent(
 }
 
 /// Returns the number of the fragment that `node` stores, if any. If `rival` has the same fragment,
-/// the node may switch to another one.
+/// `node` may switch to another fragment.
 pub(super) async fn query_fragment(
     context: &BlobContext,
     node: NodeId,

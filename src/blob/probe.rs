@@ -1,8 +1,9 @@
-//! The extent prober. It queries in batches which nodes store which extents, and reads only
-//! indexes, never extent data.
+//! The extent prober. It finds out which nodes store which extents by sending batched queries. It
+//! reads only indexes, never extent data.
 //!
 //! # Failure handling
-//! - *A peer does not respond.* Its extents are reported as unknown, never as absent.
+//! - *A peer does not respond.* The state of each extent on that peer is reported as unknown, never
+//!   as absent.
 //! - *A peer runs a release without batched probes.* It is queried one extent at a time.
 //! - *An extent moves during the probe.* Data moves from former replicas to current ones, so a
 //!   second pass queries the former replicas first.
@@ -33,7 +34,8 @@ use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PROBE_EXTENTS_MAX, STALL
 pub struct RoutedExtent {
     /// The extent.
     pub extent: ExtentRef,
-    /// The extent's id or, for an attached body, its object's routing key.
+    /// The extent's id, or its object's routing key if the extent is stored on the replicas of the
+    /// object record (an attached body).
     pub routing: Bytes,
 }
 
@@ -168,7 +170,8 @@ impl ExtentProber {
         })
     }
 
-    /// Queries the nodes that `select` names for each probe, all nodes concurrently.
+    /// Calls `select` to choose the nodes for each probe, and then queries all of those nodes
+    /// concurrently.
     async fn query_nodes(
         &self,
         layout: &Layout,

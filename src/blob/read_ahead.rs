@@ -3,8 +3,8 @@
 //! A download can always buffer the chunk that its client is waiting for. Further capacity is
 //! borrowed from a node-wide budget, up to the amount that the client consumes within [`HORIZON`].
 //! If the client stops reading, its buffered chunks are dropped and are read again when it resumes.
-//! A slow client therefore costs only the chunk that is being sent to it, and no download ever
-//! waits for the budget.
+//! A slow client therefore holds only the chunk that is being sent to it in memory, and no download
+//! ever waits for the budget.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,7 +29,7 @@ const LOAN_MAX: u32 = 16;
 /// The read-ahead target: a download buffers as much data as its client consumes in this time.
 const HORIZON: Duration = Duration::from_millis(250);
 
-/// How long a client may take no chunk before its buffer is dropped.
+/// How long a client may go without reading a chunk before its buffer is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Number of chunks over which a client's rate is averaged, because sockets accept data in bursts.
@@ -68,8 +68,8 @@ struct Loan {
 }
 
 impl Loan {
-    /// Resizes the loan toward `desired` chunks, limited by the free budget and a fair share, but
-    /// never below `promised`. Returns the new size.
+    /// Resizes the loan toward `desired` chunks. The free budget and the download's fair share
+    /// limit the size, but it never falls below `promised`. Returns the new size.
     fn renew(&mut self, promised: u32, desired: u32) -> u32 {
         let mut all = self.budget.usage.lock();
         let others = BudgetUsage {
@@ -157,7 +157,7 @@ pub(super) fn download_channel(
 }
 
 impl ChunkSender {
-    /// Runs `read`, which sends the body from a given byte offset. Restarts it whenever the
+    /// Runs `read`, which sends the body from a given byte offset. Restarts `read` whenever the
     /// buffered chunks are dropped.
     pub(super) async fn fill<F>(&self, read: impl Fn(u64) -> F)
     where

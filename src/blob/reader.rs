@@ -58,8 +58,8 @@ impl BlobReader {
         }
     }
 
-    /// Streams `range` of a body that consists of `extents`, each of which is placed by its own id.
-    /// `n` is the object's replication factor.
+    /// Streams `range` of a body that consists of `extents`, each of which is stored on the
+    /// replicas that its own id selects. `n` is the object's replication factor.
     ///
     /// Chunks that are not in the page cache are read ahead at the consumer's rate until the stream
     /// is dropped.
@@ -79,8 +79,8 @@ impl BlobReader {
         self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
     }
 
-    /// Streams `range` of an attached body. `routing` is its object's routing key, and `n` is the
-    /// replication factor.
+    /// Streams `range` of an attached body, which is stored on the replicas of its object record.
+    /// `routing` is its object's routing key, and `n` is the replication factor.
     #[must_use]
     pub fn read_attached(
         &self,

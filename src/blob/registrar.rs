@@ -1,9 +1,9 @@
 //! The extent registrar. It creates the replicated rows for extents sealed on this node, and queues
 //! repairs for extents that turn out to be missing or corrupt.
 //!
-//! A seal makes the bytes durable and acknowledges the write. The replicated row records that the
-//! extent *should* exist. Each replica derives that row from its own seal, so registration needs no
-//! messages.
+//! A seal (an extent's commit record in the segment log) makes the bytes durable and acknowledges
+//! the write. The replicated row records that the extent *should* exist. Each replica derives that
+//! row from its own seal, so registration needs no messages.
 //!
 //! # Failure handling
 //! - *The node crashes between the seal and the row.* Each unregistered extent has a row in
@@ -14,11 +14,11 @@
 //!   or deletes the bytes.
 //! - *This node is a fallback node.* The seal names the intended replica, and the row is written as
 //!   a hinted row. If there are too many hints, registration waits; the bytes are already durable.
-//!   If it waits until the partition's fence rejects the hint, the extent is handed off to its
-//!   replica immediately.
+//!   If the wait is so long that the partition's fence rejects the hint as too old, the extent is
+//!   handed off to its replica immediately.
 //! - *The row was purged.* An extent that arrives this late belongs to a write that failed long ago
-//!   or to a deleted object. It is set aside, and garbage collection deletes it once it is
-//!   unreferenced.
+//!   or to a deleted object. The registrar sets the extent aside, and garbage collection deletes it
+//!   once nothing refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,11 +61,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Number of failed extents at which a pass is aborted.
 const FAILED_MAX: usize = 4096;
 
-/// Maximum number of extents set aside because their rows were purged. Further ones wait until
-/// garbage collection removes some.
+/// Maximum number of extents set aside because their rows were purged. Further extents stay
+/// unregistered until garbage collection makes room.
 const PURGED_MAX: usize = 10_000;
 
-/// Maximum number of concurrent row checks triggered by reads that missed an extent.
+/// Maximum number of concurrent row checks. A read triggers a check when it does not find an extent
+/// locally.
 const ROW_CHECKS_MAX: usize = 64;
 
 /// The registrar's in-memory state. Losing it does not affect correctness.
@@ -165,7 +166,7 @@ impl ExtentRegistrar {
                     let mut purged = self.state.purged.lock();
                     if purged.len() >= PURGED_MAX {
                         // The extent stays unregistered until garbage collection has removed some
-                        // of the others.
+                        // of the extents that were set aside.
                         let reason = format!(
                             "{PURGED_MAX} extents are already waiting for garbage collection"
                         );
@@ -238,8 +239,8 @@ impl ExtentRegistrar {
         }
     }
 
-    /// Hands an extent that is too late for a hint off to its replica immediately, and deletes it
-    /// locally.
+    /// Sends an extent to its replica immediately, and deletes the local copy. This is used when it
+    /// is too late to store a hint.
     async fn hand_off(
         &self,
         replica: NodeId,

@@ -50,8 +50,8 @@ pub(super) fn discard_extents(
             if let Err(error) =
                 free_extent(&task_context, &row, extent, (&params.object, params.n)).await
             {
-                // Garbage collection finds the extent as an orphan once the purge watermark passes
-                // it.
+                // Garbage collection identifies the extent as an orphan once the extent is older
+                // than the purge watermark.
                 tracing::debug!(extent = %extent.id, %error, "failed to free an unreferenced extent");
             }
         }

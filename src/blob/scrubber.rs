@@ -9,8 +9,8 @@
 //! - *The node restarts often, or an error aborts a round.* The round's cursor is durable, so the
 //!   round resumes from it.
 //! - *The scrubber deletes the remnant of an interrupted upload while the node fetches the same
-//!   extent.* The fetch starts when the extent's row arrives from another node. The deletion
-//!   atomically checks that there is no data to retain.
+//!   extent.* The fetch starts when the extent's row arrives from another node. The scrubber checks
+//!   for fetched data atomically with the deletion, so the fetched data is never deleted.
 //! - *The node stores terabytes.* The round is spread evenly over the interval.
 
 use std::collections::BTreeSet;
@@ -188,8 +188,8 @@ impl Scrubber {
         self.registrar.register_sealed(extent).await
     }
 
-    /// Queues fetches for rows whose bytes are missing. Returns the extents among them that have an
-    /// unreadable index entry.
+    /// Queues fetches for rows whose bytes are missing. Returns the missing extents whose index
+    /// entry is unreadable.
     async fn scrub_rows(&self) -> Result<BTreeSet<ExtentId>, ReplicationError> {
         let mut suspects = BTreeSet::new();
         let mut from = Some(Vec::new());

@@ -32,8 +32,8 @@ use super::small_body::{PlaceBy, put_small_body};
 use super::stranded::{BlockedOperation, Reference, StrandedExtent, StrandedSet};
 use super::writer::BlobWriter;
 
-/// Maximum number of acknowledged small bodies (up to 1 MiB each) that are still being sent to a
-/// slow replica.
+/// Maximum number of small bodies (up to 1 MiB each) that are still being sent to a slow replica
+/// after their write was acknowledged.
 const LATE_BODIES_MAX: usize = 48;
 
 /// Settings for background scrubbing and repair.
@@ -176,7 +176,8 @@ impl Blobs {
         BlobWriter::new(&self.inner.context, &self.inner.reader, params)
     }
 
-    /// Writes a small body in one message to each replica, as an extent that is placed by its id.
+    /// Writes a small body in one message to each replica, as an extent whose own id selects its
+    /// replicas.
     ///
     /// # Errors
     /// Returns an error if fewer replicas stored the body than the consistency level requires.

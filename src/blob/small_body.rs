@@ -1,8 +1,9 @@
 //! Writes of small bodies: one message and one sync per replica.
 //!
-//! The body is one extent that is placed by its own id, so that the bodies of a bucket spread over
-//! all nodes. Earlier releases *attached* the extent to its object record, by placing it with the
-//! object's routing key. Attached bodies are still read, repaired and collected.
+//! The body is stored as one extent. The extent's own id selects its replicas, so that the bodies
+//! of a bucket spread over all nodes. Earlier releases *attached* the extent to its object record:
+//! they used the object's routing key to select the replicas. Attached bodies are still read,
+//! repaired and garbage collected.
 //!
 //! The body is replicated in the same way as a record ([`Fanout`]). At strict consistency
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided

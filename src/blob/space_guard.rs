@@ -2,14 +2,15 @@
 //! key-value entries.
 //!
 //! # Failure handling
-//! - *Clients fill the disk with small objects.* Like extents, these could use up the space that
-//!   deletion needs. New ones are therefore rejected when only the reserve is left.
-//! - *An object is deleted while the disk is full.* The deletion also writes a row, and it is
-//!   accepted. So are delete markers and object records that promote an older version. Only writes
-//!   that carry client data are rejected.
-//! - *Other replicas accepted a write that this node rejected.* Repair delivers it, and it is
-//!   accepted under the same limit as repaired extents. Beyond that limit it waits, because the
-//!   remaining space is needed for deletions.
+//! - *Clients fill the disk with small objects.* Like extents, small objects could use up the space
+//!   that deletion needs. New objects are therefore rejected when only the free space reserve is
+//!   left.
+//! - *An object is deleted while the disk is full.* The deletion also writes a row, and that row is
+//!   accepted. Delete markers are also accepted, as are object records that make an older version
+//!   current. Only writes that carry client data are rejected.
+//! - *Other replicas accepted a write that this node rejected.* Repair delivers the write, and this
+//!   node accepts it under the same space limit as repaired extents. Beyond that limit the write
+//!   must wait, because the remaining space is needed for deletions.
 
 use std::sync::Arc;
 

@@ -2,9 +2,9 @@
 //! off to their replicas.
 //!
 //! A failed PUT can leave too few fragments to reconstruct. Such an extent is garbage, but it
-//! cannot be deleted before the purge watermark passes it, because its PUT may still be in flight.
-//! The catalog therefore checks whether an object refers to each stranded extent. An unreferenced
-//! extent does not count as missing and does not delay layout changes.
+//! cannot be deleted until it is older than the purge watermark. Until then, its PUT may still be
+//! in flight. The catalog therefore checks whether an object refers to each stranded extent. An
+//! unreferenced extent does not count as missing and does not delay layout changes.
 //!
 //! # Invariants
 //! 1. An extent counts as missing until a quorum read has shown that no object refers to it.

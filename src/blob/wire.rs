@@ -26,8 +26,8 @@ pub(crate) enum BlobRequest {
     /// Writes an extent. Its chunks and then its seal follow on the stream.
     Put { extent: ExtentId },
     /// Reads chunks `first` to `last` (inclusive) of an extent with the routing key `routing`. The
-    /// server may send the chunks below `room` immediately, and must wait for a [`ChunkCredit`]
-    /// message before it sends the others.
+    /// server may send the chunks numbered below `room` immediately, and must wait for a
+    /// [`ChunkCredit`] message before it sends the others.
     Get {
         extent: ExtentId,
         first: u32,
@@ -43,11 +43,11 @@ pub(crate) enum BlobRequest {
     /// Queries whether the node stores its complete part of this extent.
     Holds { extent: ExtentId },
     /// Queries which fragment the node stores. If `rival` has the same fragment, one of the two
-    /// nodes must switch to another.
+    /// nodes must switch to another fragment.
     Which { extent: ExtentId, rival: Option<FragmentClaim> },
     /// Reads the node's fragment for a half-open range of stripes.
     Fragment { extent: ExtentId, stripes: (u32, u32) },
-    /// Queries what the node stores of each of these extents.
+    /// Queries the state of each of these extents on the node.
     Probe { extents: Vec<ExtentId> },
 }
 

@@ -2,17 +2,18 @@
 //! bounded memory.
 //!
 //! # Failure handling
-//! - *A replica is known to be down.* The writer generates new extent ids until it finds one whose
-//!   replicas all appear to be up. If that fails at a sloppy level, the next live node in the
-//!   preference list takes the replica's lane and later hands the extent off. At a strict level,
-//!   the lane is omitted while a quorum remains.
-//! - *A lane fails early.* At sloppy levels, a fallback node takes over, provided that the first
-//!   chunks are still buffered.
+//! - *A replica is known to be down.* An extent's id determines its replicas, so the writer
+//!   generates new ids until it finds one whose replicas all appear to be up. If it finds none, the
+//!   consistency level decides what happens to the replica's lane (its stream of chunks). With a
+//!   sloppy quorum, the next live node in the preference list takes the lane and later hands the
+//!   extent off. With a strict quorum, the lane is omitted, provided that a quorum remains.
+//! - *A lane fails early.* With a sloppy quorum, a fallback node takes over, provided that the
+//!   first chunks are still buffered.
 //! - *A replica stops responding.* Its lane is abandoned quickly if enough other lanes remain.
 //! - *A lane fails later.* The write continues while enough lanes remain. Repair soon informs the
 //!   replica, which then fetches the extent.
-//! - *A replica leaves the partition during the write.* Its seal does not count, because it may
-//!   already have finished its handoff.
+//! - *A replica leaves the partition during the write.* Its seal (its commit of the extent) does
+//!   not count toward the quorum, because the replica may already have finished its handoff.
 //! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a
 //!   layout change leaves too few nodes for its code.* The extent is rewritten as a replicated
 //!   extent before the write finishes.

@@ -1,5 +1,6 @@
-//! Selection of the Reed-Solomon implementation at run time: the crate's SIMD code if this CPU can
-//! run it, otherwise portable Rust. Both compute the same bytes.
+//! Selection of the Reed-Solomon implementation at run time: it is the SIMD code of the
+//! `reed-solomon-erasure` crate if this CPU can run that code, and portable Rust otherwise. Both
+//! implementations compute the same bytes.
 //!
 //! The crate compiles its SIMD code for the CPU that `RUST_REED_SOLOMON_ERASURE_ARCH` names, and
 //! never checks the CPU that it runs on. `.cargo/config.toml` sets that variable, but

@@ -258,7 +258,7 @@ impl ErasureReader {
                     }
                 }
                 Some(None) => {}
-                // Query further nodes as if the pending ones had failed, and use whichever
+                // Query further nodes as if the pending requests had failed, and use whichever
                 // responses arrive first.
                 None => {
                     let mut sources = self.sources.lock();

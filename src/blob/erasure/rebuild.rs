@@ -28,7 +28,8 @@ use super::stripes::Stripes;
 /// Maximum number of attempts to select a fragment if another node concurrently takes the same one.
 const SELECTION_ATTEMPTS_MAX: usize = 3;
 
-/// Number of extents rechecked per pass because some replicas did not report their fragment.
+/// Number of extents rechecked per pass. An extent needs a recheck if some replicas did not report
+/// their fragment.
 const RECHECK_BATCH_SIZE: usize = 32;
 const UNCONFIRMED_MAX: usize = 100_000;
 
@@ -42,9 +43,9 @@ struct FragmentAssignment<'a> {
 
 /// Selects a fragment for `me` that no other replica has.
 ///
-/// All replicas without a fragment apply the same rule, so they select different ones. The
-/// fragments of former replicas come first, and those that unresponsive replicas probably have come
-/// last.
+/// All replicas without a fragment apply the same rule, so they select different fragments. The
+/// rule prefers fragments that are stored on former replicas. It selects a fragment last if an
+/// unresponsive replica probably stores it.
 fn select_fragment(me: NodeId, assignment: &FragmentAssignment<'_>, stripes: Stripes) -> u8 {
     let FragmentAssignment { replicas, held, unresponsive } = assignment;
     let others = replicas.iter().filter(|replica| **replica != me);
@@ -285,7 +286,7 @@ impl FragmentRebuilder {
 
     /// Returns the number of this node's fragment in response to a peer's query. If the replica in
     /// `claim` precedes this node and has the same fragment, this node switches to another
-    /// fragment. A suspect fragment is not reported if the query carries a claim.
+    /// fragment. A fragment that may be corrupt is not reported if the query carries a claim.
     pub(in crate::blob) fn report_fragment(
         &self,
         extent: ExtentId,

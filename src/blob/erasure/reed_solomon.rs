@@ -3,7 +3,8 @@
 //!
 //! The parity computation is part of the stored format. The field is GF(2^8) with the polynomial
 //! 0x11d, and the matrix is a Vandermonde matrix made systematic (Plank and Ding, "Note: Correction
-//! to the 1997 Tutorial on Reed-Solomon Coding"). The test vectors below pin both.
+//! to the 1997 Tutorial on Reed-Solomon Coding"). The test vectors below detect a change to the
+//! field or the matrix.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -76,8 +77,8 @@ pub(super) fn encode_parity(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Co
 }
 
 /// Reconstructs all chunks of a stripe, with the data chunks first. `lengths` gives the length of
-/// each chunk. `chunks` must contain at least [`Code::data`] of them, where zero-length chunks
-/// count as present.
+/// each chunk. `chunks` must contain at least [`Code::data`] chunks. Zero-length chunks count as
+/// present.
 pub(super) fn reconstruct_stripe(
     code: Code,
     chunks: &[Option<Bytes>],

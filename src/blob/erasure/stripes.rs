@@ -2,8 +2,8 @@
 //! module performs no I/O.
 //!
 //! A stripe consists of k consecutive data chunks and their parity chunks. Each fragment holds one
-//! chunk of each stripe, and that chunk has the stripe's number. The last stripe may be short. Its
-//! missing bytes are treated as zeros and are not stored.
+//! chunk of each stripe, and the chunk's number within the fragment equals the stripe's number. The
+//! last stripe may be short. Its missing bytes are treated as zeros and are not stored.
 
 use std::ops::Range;
 

@@ -22,9 +22,9 @@ pub(crate) fn fragment_write_quorum(code: Code, level: Level) -> usize {
 /// Returns the number of fragments that must be durable for the extent to stay erasure-coded.
 /// `zone_load` is the largest number of fragments in any one zone.
 ///
-/// A replicated write that two replicas acknowledge survives the loss of a zone. If one zone holds
-/// as many fragments as the code has parity fragments, all fragments must be durable to give the
-/// same guarantee.
+/// A replicated write survives the loss of a zone once two replicas have acknowledged it. If one
+/// zone holds as many fragments as the code has parity fragments, all fragments must be durable to
+/// give the same guarantee.
 pub(in crate::blob) fn zone_safe_fragment_count(
     code: Code,
     params: &BlobWriteParams,
