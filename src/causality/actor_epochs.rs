@@ -10,8 +10,8 @@
 //!   used.
 //! - *The node removes its record of a key and then receives an older version or context.* A record
 //!   is removed when a tombstone is purged or a hinted row is handed off. The older data may
-//!   contain this node's previous actor with an outdated counter. The removal called
-//!   [`ActorEpochs::forget`], so that actor is never used again.
+//!   contain this node's previous actor with an outdated counter. The node called
+//!   [`ActorEpochs::forget`] before the removal, so it never uses the previous actor again.
 //! - *A dot was sent to a peer, but its local batch failed.* [`ActorEpochs::forget_all`] ends all
 //!   epochs.
 
@@ -24,11 +24,12 @@ use super::dot::Actor;
 use super::vector::VersionVector;
 
 /// Number of 8-byte slots that keys are hashed to. Forgetting a key ends the epochs of all keys in
-/// its slot, which adds one vector entry to each of those keys on its next write.
+/// its slot. Each of those keys then gains one vector entry on its next write.
 const SLOTS: usize = 1 << 20;
 
 /// Number of slots per page. A page is allocated when one of its keys is first forgotten. This
-/// saves memory on nodes that forget few keys, which matters when a simulation runs many nodes.
+/// saves memory on nodes that forget few keys. The saving matters when a simulation runs many
+/// nodes.
 const PAGE_SLOTS: usize = 1 << 10;
 
 /// The lowest usable epoch for each slot of a page.
@@ -42,7 +43,7 @@ pub struct ActorEpochs {
     next: AtomicU64,
     /// The lowest usable epoch for all keys.
     min_epoch: AtomicU64,
-    /// The lowest usable epoch per slot. It applies if it is higher than `min_epoch`.
+    /// The lowest usable epoch per slot. `min_epoch` applies instead if it is higher.
     pages: Box<[OnceLock<Page>]>,
 }
 

@@ -25,8 +25,8 @@ pub const CONTEXT_TEXT_MAX: usize = 16 << 10;
 /// Format version that this release writes.
 const FORMAT: u8 = 1;
 const CHECKSUM_BYTES: usize = 8;
-/// Exclusive upper limit for counters in a context. Real counters never reach it, and it leaves
-/// room to increment without overflow.
+/// Exclusive upper limit for counters in a context. Real counters never reach the limit, and a
+/// counter below it can be incremented without overflow.
 const COUNTER_MAX: u64 = 1 << 48;
 
 /// The writes of one key that a client has seen.

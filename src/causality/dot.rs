@@ -19,8 +19,8 @@ pub struct Actor {
     /// Number of times that the node has been started.
     #[serde(rename = "b")]
     pub boot: u32,
-    /// The actor epoch. It increases each time the node writes a key without a usable actor during
-    /// this boot.
+    /// The actor epoch. Within one boot, it increases each time the node writes a key for which it
+    /// has no usable actor.
     #[serde(rename = "s")]
     pub stint: u64,
 }

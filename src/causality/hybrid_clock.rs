@@ -80,11 +80,11 @@ impl HybridClock {
     }
 
     /// Returns a new timestamp that is also greater than the stored timestamp `seen`. The new write
-    /// therefore supersedes the stored one, even if that came from a clock far in the future.
+    /// therefore supersedes the stored one, even if `seen` came from a clock that was far ahead.
     pub fn tick_above(&mut self, wall_millis: u64, seen: HybridTime) -> HybridTime {
         let own = self.tick(wall_millis);
-        // Do not advance the node's clock to `seen`, so that a future timestamp affects only this
-        // key.
+        // The node's clock is not advanced to `seen`. A timestamp from the future therefore affects
+        // only this key.
         own.max(HybridTime(seen.0.saturating_add(1)))
     }
 

@@ -3,8 +3,8 @@
 //! wall-clock time as an argument.
 //!
 //! # Invariants
-//! 1. A [`Dot`] permanently identifies one write. Its actor combines a node id, a boot counter and
-//!    an actor epoch.
+//! 1. A [`Dot`] permanently identifies one write. The dot's issuer, called an actor, combines a
+//!    node id, a boot counter and an actor epoch.
 //! 2. A [`VersionVector`] entry covers only writes that the holder of the vector has seen (Riak's
 //!    kv679).
 //! 3. The timestamps of a [`HybridClock`] strictly increase, even across restarts. A peer cannot

@@ -1,6 +1,6 @@
-//! Model-based tests of sibling sets. They compare the implementation with explicit sets of writes,
-//! as in the definition of causal histories (Schwarz and Mattern, 1994), over thousands of random
-//! histories of one key.
+//! Model-based tests of sibling sets. They run thousands of random histories of one key and compare
+//! the implementation with a model. The model uses explicit sets of writes, as in the definition of
+//! causal histories (Schwarz and Mattern, 1994).
 //!
 //! In a history, replicas accept writes, exchange records, lose records, and restart with or
 //! without their data. Messages are delayed or duplicated, and clients write with the context that
@@ -106,7 +106,8 @@ struct Node {
     record: Option<ReplicaRecord>,
 }
 
-/// Whether a node starts a new actor epoch when it loses its record, which correctness requires.
+/// Whether a node starts a new actor epoch when it loses its record. Correctness requires that it
+/// does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnRecordLoss {
     StartNewEpoch,

@@ -3,9 +3,9 @@
 //! Causality Tracking for Eventually Consistent Stores", 2014).
 //!
 //! A set consists of a version vector of all writes seen, and the values that have not been
-//! superseded. A write that the vector covers but that has no value was superseded. Two sets can
-//! therefore be merged without coordination. If a value is missing from one set, it is dropped when
-//! that set's vector covers it, and retained otherwise.
+//! superseded. If the vector covers a write whose value is not in the set, that write was
+//! superseded. Two sets can therefore be merged without coordination. If a value is missing from
+//! one set, it is dropped when that set's vector covers it, and retained otherwise.
 //!
 //! # Invariants
 //! 1. The vector covers the dot of every sibling.
@@ -64,8 +64,8 @@ impl<T> Siblings<T> {
                 .filter(|dot| in_both(dot, &other_values) || !other_seen.contains(**dot)),
         );
         retained.extend(other_values.keys().filter(|dot| !own_seen.contains(**dot)));
-        // A dot identifies one write. Its two values differ only if one of them was truncated in
-        // transit.
+        // A dot identifies one write, so both sets hold the same value for it, unless one value was
+        // truncated in transit.
         let mut all = other_values;
         all.extend(own_values);
         for dot in retained {

@@ -17,7 +17,7 @@ pub struct Body {
     pub salt: Salt,
 }
 
-/// Streaming decryptor for a plaintext range of an object, whose encrypted bodies are stored
+/// Streaming decryptor for a plaintext range of an object. The object's encrypted bodies are stored
 /// consecutively.
 pub struct Decryptor {
     key: ObjectKey,

@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::keys::{BlockNumber, BodyCipher, CannotDecrypt, ObjectKey, Salt};
 
-/// Size of an encrypted block, in bytes. It equals the chunk size, so a range read needs no more
-/// chunks than it would without encryption.
+/// Size of an encrypted block, in bytes. A block has the size of a stored chunk, so encryption does
+/// not increase the number of chunks that a range read needs.
 pub(super) const BLOCK_BYTES: usize = 256 * 1024;
 /// Size of the authentication tag at the end of a block, in bytes.
 pub(super) const TAG_BYTES: usize = 16;

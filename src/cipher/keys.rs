@@ -38,9 +38,9 @@ impl Salt {
         Self(random)
     }
 
-    /// Returns the salt that [`WrappingKey::wrap`] used for `wrapped`. It may be reused to wrap the
-    /// same plaintext with another key. No derived key then encrypts two plaintexts, and all
-    /// replicas compute the same bytes.
+    /// Returns the salt that [`WrappingKey::wrap`] used for `wrapped`. The salt may be reused to
+    /// wrap the same plaintext with another key. This is safe because each derived key still
+    /// encrypts only one plaintext, and it lets all replicas compute the same bytes.
     ///
     /// # Errors
     /// Returns [`CannotDecrypt`] if `wrapped` is too short.
@@ -101,9 +101,9 @@ impl ObjectKey {
         cipher(&self.0, salt, BODY_LABEL).map(BodyCipher)
     }
 
-    /// Derives a substitute for the MD5 of a body, for use where the MD5 must stay secret. It
-    /// cannot be computed without the key. It is deterministic, so a part that is uploaded twice
-    /// gets the same value.
+    /// Derives a substitute for the MD5 of a body, for use where the MD5 must stay secret. The
+    /// substitute cannot be computed without the key. It is deterministic, so a part that is
+    /// uploaded twice gets the same value.
     ///
     /// # Errors
     /// Never fails in practice, because all lengths are fixed. The crypto library's API is
@@ -149,8 +149,8 @@ impl WrappingKey {
         Self(secret)
     }
 
-    /// Encrypts a short plaintext. It can be decrypted only with the same `subject`, so a value
-    /// wrapped for one object cannot be used with another.
+    /// Encrypts a short plaintext. The result can be decrypted only with the same `subject`, so a
+    /// value wrapped for one object cannot be used with another.
     ///
     /// # Errors
     /// Returns an error if the plaintext exceeds the cipher's limit of 64 GiB.

@@ -9,8 +9,8 @@
 //! 1. A key and nonce pair never encrypts two plaintexts. Every stored body and every wrapped value
 //!    has its own key, derived from a 128-bit random salt. A part that is uploaded twice counts as
 //!    two bodies.
-//! 2. Decryption fails if a body is truncated or its blocks are reordered or repeated, because
-//!    blocks are numbered and the last one is flagged (the STREAM construction of Hoang,
+//! 2. Decryption fails if a body is truncated or its blocks are reordered or repeated. To detect
+//!    this, blocks are numbered and the last one is flagged (the STREAM construction of Hoang,
 //!    Reyhanitabar, Rogaway and Vizár, CRYPTO 2015).
 //! 3. These formats are stored on disk, so the test vectors must never change.
 //! 4. Keys never appear in logs, because their `Debug` output is redacted.

@@ -1,5 +1,5 @@
-//! Access to a single field of a stored value. Replacing one field this way preserves fields that
-//! are unknown to this release.
+//! Access to a single field of a stored value. A field is replaced without decoding the whole
+//! value, which preserves fields that are unknown to this release.
 
 use super::format::{Format, payload_of};
 use super::msgpack_scan::{MapField, map_fields};

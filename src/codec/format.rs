@@ -22,8 +22,8 @@ pub trait Format: Serialize + DeserializeOwned {
     const NEWEST: u16 = Self::NUMBER;
 
     /// Returns the format number for this value. A type returns a higher number to make older
-    /// releases reject a value, which is necessary when a new field changes the meaning of the
-    /// other fields.
+    /// releases reject a value. That is necessary when a new field changes the meaning of the other
+    /// fields.
     fn number(&self) -> u16 {
         Self::NUMBER
     }

@@ -1,9 +1,9 @@
 //! MurmurHash3 (x64, 128 bits, seed 0) for byte slices. Index shards, Merkle trees and digests
 //! depend on it, so its output must never change.
 //!
-//! The `murmur3` crate, which computes the ring tokens, reads its input through `Read` and is three
-//! to four times slower on an object record. That matters because one listing page hashes thousands
-//! of records. The tests check this implementation against the crate.
+//! Ring tokens are computed with the `murmur3` crate. That crate reads its input through `Read`,
+//! and is three to four times slower on an object record. That matters because one listing page
+//! hashes thousands of records. The tests check this implementation against the crate.
 //!
 //! Source: Austin Appleby's `MurmurHash3_x64_128`, which is in the public domain.
 

@@ -4,8 +4,8 @@
 //! of such tasks may be queued. This runtime gives them their own queue, on threads with a lower OS
 //! priority.
 //!
-//! The bulk threads only poll tasks. Sockets and timers stay registered with the main runtime, so
-//! work can move between the runtimes together with the resources that it waits on.
+//! The bulk threads only poll tasks. Sockets and timers stay registered with the main runtime, so a
+//! task on either runtime can wait on them.
 
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -1,7 +1,7 @@
 //! CPU feature checks. A binary compiled for a newer CPU must report an error instead of crashing
 //! with SIGILL.
 
-/// Error for a CPU that lacks instructions that this binary was compiled to use.
+/// Error for a CPU that lacks some of the instructions used by this binary.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "cannot start: this binary was compiled for CPUs with {}, which this CPU lacks. In a virtual \

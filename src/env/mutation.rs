@@ -71,7 +71,7 @@ mutations! {
     ForgetFloors = "forget-floors",
     /// A purged row is resurrected when a peer sends it again.
     IgnoreFloors = "ignore-floors",
-    /// A replica purges based on a verification that began before its restart.
+    /// A replica purges tombstones based on a verification that began before the replica restarted.
     PurgeUnseen = "purge-unseen",
     /// A joining replica counts towards quorums immediately.
     NewcomerCounts = "newcomer-counts",
@@ -117,23 +117,27 @@ mutations! {
     ReplayIgnoresPromise = "replay-ignores-promise",
     /// A node that lost its data directory votes as if it still had its Paxos state.
     WipedVotes = "wiped-votes",
-    /// A failed condition is reported based on a value that only a minority has.
+    /// A write's condition is reported as failed, based on a value that only a minority of the
+    /// replicas has.
     MismatchFromMinority = "mismatch-from-minority",
     /// A last-write-wins client write overwrites a value that Paxos decided.
     PlainOnStrong = "plain-on-strong",
     /// An object record is written before the data that it references is stored.
     HeadBeforeBytes = "head-before-bytes",
-    /// A node acts on a bucket change that it voted for before the change is decided.
+    /// A node acts on a bucket change after voting for it, without waiting until the change is
+    /// decided.
     ActOnVotes = "act-on-votes",
-    /// No Paxos round resolves a value that a promise blocks on a replica.
+    /// When a promise makes a replica reject a value, no Paxos round is run to resolve the
+    /// difference.
     NeverSettled = "never-settled",
     /// A node adopts its peers' timestamps regardless of the drift limit.
     FollowAnyClock = "follow-any-clock",
-    /// A new version replaces an object record without first storing it as a version row.
+    /// A new version replaces an object record without first storing the old record as a version
+    /// row.
     SwapUnstored = "swap-unstored",
     /// A version is deleted without rechecking its current object lock.
     LockUnasked = "lock-unasked",
-    /// Object locks expire by the clock of a node that has not checked any peer's clock.
+    /// A node lets object locks expire by its own clock, without having checked any peer's clock.
     BelieveOwnClock = "believe-own-clock",
     /// Start times come from HLC timestamps, even after the wall clock was corrected.
     DateByStamps = "date-by-stamps",

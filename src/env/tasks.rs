@@ -41,9 +41,9 @@ pub trait Tasks: Send + Sync + 'static {
     /// Spawns `task`. Dropping the handle cancels it.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle;
 
-    /// Spawns a task that processes a lot of data, on the bulk runtime if there is one, so that it
-    /// does not delay other tasks. Its blocking work also runs as bulk work. Its child tasks do
-    /// not, unless they are spawned with this method.
+    /// Spawns a task that processes a lot of data. The task runs on the bulk runtime, if there is
+    /// one, so that it does not delay other tasks. Its blocking work also runs there. Its child
+    /// tasks run there only if they are spawned with this method.
     fn spawn_bulk(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         self.spawn(name, task)
     }

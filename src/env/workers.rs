@@ -140,8 +140,8 @@ struct ProgressCounter {
 }
 
 impl Worker {
-    /// Creates a worker. The state must refer to its parent component weakly if it would otherwise
-    /// keep that component alive.
+    /// Creates a worker. The state must use a weak reference to its parent component if a strong
+    /// reference would keep that component alive.
     #[must_use]
     pub fn new<S: Send + 'static>(
         name: &'static str,
@@ -153,8 +153,8 @@ impl Worker {
         Self { name, first, steps: Box::new(Stateful { state, step }), count }
     }
 
-    /// Attaches a progress counter. `unit` names its unit, and `read` returns its value from a
-    /// metric.
+    /// Attaches a progress counter. `unit` names the counter's unit, and `read` returns the
+    /// counter's value from a metric.
     #[must_use]
     pub fn counting(self, unit: &'static str, read: fn() -> u64) -> Self {
         Self { count: ProgressCounter { unit, read }, ..self }
@@ -184,8 +184,8 @@ pub struct LastStep {
     pub begun: Monotonic,
     /// Duration of the step.
     pub took: Duration,
-    /// Increase of the progress counter since the previous step. It can include work that an
-    /// earlier step started and that continued in the background.
+    /// Increase of the progress counter since the previous step. It can include background work
+    /// that an earlier step started.
     pub done: u64,
 }
 

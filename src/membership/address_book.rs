@@ -166,6 +166,7 @@ impl AddressBook {
 }
 
 /// This node's liveness marker: an increasing timestamp that is stored before it is published.
+/// Peers use it to detect a rolled-back data directory.
 pub struct LivenessMarkerStore {
     meta: Arc<dyn MetaStore>,
     last: Mutex<u64>,

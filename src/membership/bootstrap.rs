@@ -4,8 +4,8 @@
 //! # Failure handling
 //! A member may crash during initialization. The proposer stores the layout before it contacts any
 //! member, so the next `cluster init` proposes the same layout. A member that has stored the layout
-//! rejects any other first layout. A member that missed the layout fetches it from a peer that
-//! advertises it through gossip.
+//! rejects any other first layout. A member that missed the layout learns through gossip which peer
+//! has it, and fetches it from that peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,15 +68,16 @@ pub struct Membership {
     pub(super) state: MembershipState,
     /// The reason why this node must stop, once one is found.
     pub(super) stop_reason: watch::Sender<Option<String>>,
-    /// The peers that have confirmed, since startup, that this node's data directory was not rolled
-    /// back.
+    /// The peers that have confirmed, since this node started, that this node's data directory was
+    /// not rolled back.
     pub(super) confirmers: Mutex<BTreeSet<NodeId>>,
     pub(super) confirmed: watch::Sender<bool>,
     /// Nodes of other clusters that have already been logged.
     pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
     /// A lock that serializes layout installations and identity changes.
     pub(super) install_lock: tokio::sync::Mutex<()>,
-    /// A lock that serializes creation of the first layout, which all nodes may request at once.
+    /// A lock that serializes creation of the first layout, because all nodes may request the
+    /// creation at once.
     init_lock: tokio::sync::Mutex<()>,
     /// Whether this node has joined an existing cluster and has not yet handled the join.
     joined_existing_cluster: AtomicBool,
@@ -180,8 +181,8 @@ impl Membership {
         failures.into_iter().next().map_or(Ok(layout), Err)
     }
 
-    /// Returns the maximum cluster size that gossip supports. The limit allows two incarnations per
-    /// node, as after a restart of all nodes.
+    /// Returns the maximum cluster size that gossip supports. The limit leaves room for two
+    /// incarnations (starts) per node, because gossip lists that many after a restart of all nodes.
     pub(crate) fn members_max(&self) -> usize {
         let peers = self.env.gossip.peers();
         match peers.iter().any(|peer| peer.peer_address.is_ipv6()) {
@@ -229,9 +230,10 @@ impl Membership {
         failures
     }
 
-    /// Selects the node that creates the first layout. This is a node that has a cluster ID from an
-    /// interrupted initialization, or otherwise the node with the lowest ID. Concurrent
-    /// `cluster init` commands on different nodes therefore create a single cluster.
+    /// Selects the node that creates the first layout. A node that has a cluster ID from an
+    /// interrupted initialization is preferred. If there is none, the node with the lowest ID is
+    /// selected. Concurrent `cluster init` commands on different nodes therefore create a single
+    /// cluster.
     fn proposer(&self, members: &[Member]) -> NodeId {
         let me = self.identity();
         let with_cluster_id =

@@ -5,9 +5,9 @@ use crate::types::ClusterId;
 
 use super::conflicts::NodeConflict;
 
-/// The maximum number of members in a cluster that uses IPv4. Gossip lists all node incarnations in
-/// one message, which holds 895 entries of 73 bytes. After a restart of all nodes, each node has
-/// two incarnations.
+/// The maximum number of members in a cluster that uses IPv4. Gossip lists all node incarnations
+/// (one per start) in one message, which holds 895 entries of 73 bytes. After a restart of all
+/// nodes, each node has two incarnations.
 pub const MEMBERS_MAX: usize = 440;
 /// The maximum number of members with IPv6, where a message holds 769 entries of 85 bytes.
 pub(super) const MEMBERS_MAX_IPV6: usize = 380;

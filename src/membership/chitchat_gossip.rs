@@ -7,8 +7,8 @@
 //!   addresses. Dead incarnations expire quickly ([`GossipConfig::FORGOTTEN_AFTER`]), and a warning
 //!   is logged as the limit approaches. If gossip terminates, the node stops
 //!   ([`ChitchatGossip::ended`]), because it can no longer detect failures.
-//! - *Both sides of a long network partition forget each other.* A node periodically contacts the
-//!   peers that it has seen before and that gossip no longer lists.
+//! - *Both sides of a long network partition forget each other.* A node remembers the peers that it
+//!   has seen, and periodically contacts those that gossip no longer lists.
 //! - *A machine was cloned after the node's first start.* Both machines have the same ID and count
 //!   as one node, which is logged as a warning. When the clone stops, the original is reported as
 //!   up again, even though the clone has a higher boot counter.
@@ -52,7 +52,7 @@ const INCARNATION_BYTES_MAX: usize = 65_404;
 const BYTES_PER_INCARNATION: usize = 69;
 /// The interval between attempts to contact a node that gossip no longer lists.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum number of addresses retained for those attempts.
+/// The maximum number of addresses retained for contacting nodes that gossip no longer lists.
 const KNOWN_PEERS_MAX: usize = 1_024;
 
 /// The gossip configuration of a node.
@@ -76,18 +76,19 @@ pub struct GossipConfig {
 impl GossipConfig {
     /// The default time between gossip rounds. Only tests override it.
     pub const INTERVAL: Duration = Duration::from_millis(250);
-    /// The phi value above which a node is considered down. With a window of two samples and
-    /// chitchat's prior of five intervals, the mean stays close to the interval, so the detector
-    /// acts like a timeout of about 7 intervals. At 250 ms, it detects a killed node after about
-    /// two seconds and tolerates a pause of one second. The timeout grows on slow networks, where
-    /// heartbeats arrive less often.
+    /// The phi value above which a node is considered down. The detector estimates the mean time
+    /// between heartbeats from two samples and chitchat's prior of five intervals. That mean stays
+    /// close to the gossip interval, so the detector acts like a timeout of about 7 intervals. With
+    /// an interval of 250 ms, it detects a killed node after about two seconds and tolerates a
+    /// pause of one second. The timeout grows on slow networks, where heartbeats arrive less often.
     pub const PHI_THRESHOLD: f64 = 8.5;
     /// The number of heartbeat intervals in the failure detector's sampling window.
     pub const WINDOW: usize = 2;
     /// The longest heartbeat interval that the failure detector uses as a sample.
     pub const INTERVAL_MAX: Duration = Duration::from_secs(5);
-    /// The time for which a dead incarnation stays listed. It is gossiped during the first half of
-    /// that time. A crash-looping node would have to restart every 0.7 s to fill a message.
+    /// The time for which a dead incarnation stays listed. The incarnation is gossiped during the
+    /// first half of that time. A crash-looping node would have to restart every 0.7 s to fill a
+    /// message.
     pub const FORGOTTEN_AFTER: Duration = Duration::from_secs(20 * 60);
 }
 
@@ -115,7 +116,8 @@ pub struct ChitchatGossip {
 struct Shared {
     config: GossipConfig,
     transport: Arc<QuicTransport>,
-    /// Published facts that have not been passed to chitchat yet, because its lock is async.
+    /// Published facts that have not been passed to chitchat yet. They wait here because chitchat's
+    /// lock is async.
     unpublished: Mutex<BTreeMap<String, String>>,
     published: Notify,
     peers: Mutex<Vec<PeerState>>,
@@ -401,8 +403,8 @@ fn log_changes(before: &[PeerState], after: &[PeerState]) {
     }
 }
 
-/// Returns all nodes known to chitchat, sorted by ID. Of a node's incarnations, it prefers a live
-/// one, and then the one with the highest boot counter.
+/// Returns all nodes known to chitchat, sorted by ID. If a node has several incarnations, a live
+/// one is preferred, and then the one with the highest boot counter.
 fn list_peers(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
     let live: std::collections::BTreeSet<_> = chitchat.live_nodes().collect();
     let mut peers = BTreeMap::new();
@@ -472,8 +474,8 @@ impl Socket for GossipSocket {
             let mut bytes = &packet.message[..];
             match ChitchatMessage::deserialize(&mut bytes) {
                 // The cluster name is derived from the cluster secret, so it differs between nodes
-                // during a rotation. The TLS handshake has already proven that the sender shares a
-                // secret with this node.
+                // during a rotation of that secret. The TLS handshake has already proven that the
+                // sender shares a secret with this node.
                 Ok(ChitchatMessage::Syn { digest, .. }) => {
                     let cluster_id = self.cluster_id.clone();
                     return Ok((packet.address, ChitchatMessage::Syn { cluster_id, digest }));

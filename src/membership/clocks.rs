@@ -85,8 +85,8 @@ impl PeerClocks {
         UnixMillis(wall.0.saturating_sub(u64::try_from(-ahead).unwrap_or(u64::MAX)))
     }
 
-    /// Returns the peers' median time if the local clock is [wrong](Self::check), and otherwise the
-    /// local time `wall`.
+    /// Returns the peers' median time if the local clock is [wrong](Self::check). Otherwise,
+    /// returns the local time `wall`.
     #[must_use]
     pub fn agreed(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
         let readings = self.readings.lock();
@@ -117,8 +117,8 @@ impl PeerClocks {
     }
 
     /// Returns the median offset of the peers' clocks in milliseconds and the number of readings,
-    /// or `None` if there are too few readings. With an even number, the middle value closer to the
-    /// local clock is used.
+    /// or `None` if there are too few readings. With an even number of readings, the median is
+    /// whichever middle value is closer to the local clock.
     #[must_use]
     pub fn median(&self, now: Monotonic) -> Option<(i64, usize)> {
         let offsets: Vec<i128> = {

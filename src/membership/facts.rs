@@ -19,7 +19,7 @@ pub const VERSION: &str = "version";
 pub const ALIVE: &str = "alive";
 /// Rebuild progress as `done/total` partitions, or empty if no rebuild is running.
 pub const REBUILDING: &str = "rebuilding";
-/// The value `no` while the node cannot vote in Paxos rounds.
+/// Whether the node can vote in Paxos rounds. The value is `no` while it cannot.
 pub const VOTES: &str = "votes";
 /// The health of the node's disk.
 pub const DISK: &str = "disk";
@@ -40,11 +40,11 @@ pub const CURRENT_REVISION: u32 = 1;
 pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
     facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
-/// The number of zone-unsafe objects that the node has counted. Releases that cannot re-encode
-/// objects do not publish it.
+/// The node's count of objects that would not survive the loss of a zone. Releases that cannot
+/// re-encode objects do not publish this fact.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
-/// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a plan waits for the node's re-encoding job,
-/// and otherwise empty.
+/// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a cluster plan waits for the node's
+/// re-encoding job. Otherwise, the value is empty.
 pub const REENCODING: &str = "reencoding";
 /// The value of [`REENCODING`] while the job is making progress.
 pub const REENCODING_ACTIVE: &str = "active";

@@ -27,8 +27,8 @@ pub struct Identity {
     pub node: NodeId,
     /// The ID of this data directory.
     pub disk: DiskId,
-    /// The number of times the node has started, including this start. It is part of every dot that
-    /// the node generates, which keeps dots unique across restarts.
+    /// The number of times the node has started, including this start. The counter is part of every
+    /// dot (write identifier) that the node generates, so dots stay unique across restarts.
     pub boot: u32,
     /// Whether the node rejoined under its old ID with an empty data directory and has not
     /// recovered all of its data yet.
@@ -102,8 +102,8 @@ impl Identity {
         exists.then(|| Self::read(disk)).transpose()
     }
 
-    /// Returns the identity for a member that rejoins with a wiped data directory. It has the old
-    /// node ID, a new disk ID, and a boot counter far above any that the peers have seen.
+    /// Returns the identity for a member that rejoins with a wiped data directory. The identity has
+    /// the old node ID, a new disk ID, and a boot counter far above any that the peers have seen.
     #[must_use]
     pub fn re_entering(member: &FormerMember, disk: DiskId) -> Self {
         Self {

@@ -1,12 +1,12 @@
 //! Rollback detection, which finds a data directory that was restored to an earlier state.
 //!
-//! A node stores each liveness marker (an increasing timestamp) before it publishes the marker. A
-//! peer can therefore know a marker that the data directory lacks only if the directory was rolled
-//! back.
+//! A node stores each liveness marker (an increasing timestamp) before it publishes the marker. If
+//! a peer knows a later marker than the data directory holds, the directory must therefore have
+//! been rolled back.
 //!
 //! After a start, the node creates no new marker until a majority of members has compared the
 //! stored marker with their own records. The boot counter alone is not enough, because it grows
-//! with every start, even while the node is isolated. A new marker would hide the rollback, whereas
+//! with every start, even while the node is isolated. A new marker would hide a rollback, whereas
 //! the old marker reveals it after any number of restarts.
 
 use std::fmt;
@@ -14,7 +14,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A liveness marker and its incarnation, which gossip carries as text.
+/// A liveness marker and the incarnation (one start of a node) that published it. Gossip carries
+/// both as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LivenessMarker {
     /// The node's boot counter.

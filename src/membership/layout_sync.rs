@@ -69,8 +69,8 @@ impl Membership {
         }
     }
 
-    /// Returns the layout version that each live peer may have. A version seen in a request may not
-    /// be in gossip yet, so any initialized peer may have it.
+    /// Returns the layout version that each live peer may have. This node may have seen a version
+    /// in a request before gossip reports who has it. Any initialized peer may have that version.
     fn peer_layout_versions(&self) -> Vec<(NodeId, u64)> {
         let (me, reported) = (self.identity().node, *self.holder.watch_highest_known().borrow());
         let peers = self.env.gossip.peers().into_iter();

@@ -19,7 +19,8 @@ use super::facts;
 use super::gossip::{Liveness, PeerState};
 use super::incarnations::{IncarnationRecord, LivenessMarker, StartupState, check_for_rollback};
 
-/// The interval between rounds once the data directory is confirmed.
+/// The interval between rounds once the peers have confirmed that the data directory was not rolled
+/// back.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between rounds until the data directory is confirmed. It is short so that clock
 /// skew or a rollback is detected early.
@@ -56,8 +57,8 @@ impl Membership {
         self.log_foreign_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
-        // Check the peers' records before this incarnation publishes a marker that would change
-        // them.
+        // Check the peers' records of this node first, because publishing a new marker would change
+        // those records.
         let mut responses = responses.into_iter().flatten();
         if let Some(reason) =
             responses.find_map(|(peer, record)| self.check_peer_record(&peer, record))
@@ -138,9 +139,9 @@ impl Membership {
         self.stop_reason.send_replace(Some(reason));
     }
 
-    /// Confirms the data directory once a majority of members, counting this node, has found no
-    /// rollback. That majority intersects any majority with which this node acknowledged a write.
-    /// Returns true only in the round that confirms the directory.
+    /// Marks the data directory as confirmed once a majority of members, counting this node, has
+    /// found no rollback. That majority intersects any majority with which this node acknowledged a
+    /// write. Returns true only in the round that confirms the directory.
     fn confirm_data_directory(&self) -> bool {
         let Some(layout) = self.holder().current() else { return false };
         let confirmers = self.confirmers.lock();
@@ -176,8 +177,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Logs an error once for each node that has this cluster's secret but belongs to another
-    /// cluster.
+    /// Logs one error for each node that has this cluster's secret but belongs to another cluster.
     fn log_foreign_nodes(&self, peers: &[PeerState]) {
         let foreign_peers = self.strangers_among(peers);
         let now: BTreeSet<NodeId> = foreign_peers.iter().map(|peer| peer.node).collect();

@@ -8,8 +8,8 @@
 //! 1. An approval needs no quorum, because it must work when most members are lost. The member that
 //!    received the command holds the approval in memory, and the starting node asks every member
 //!    that it reaches.
-//! 2. An approval names the member's last boot. Every successful start raises the boot counter, so
-//!    an approval is used at most once, and it is void once the member has started with its old
+//! 2. An approval names the member's last boot. Every successful start raises the boot counter. An
+//!    approval is therefore used at most once, and becomes void if the member starts with its old
 //!    disk.
 //! 3. An approval expires, so that a forgotten one cannot apply to a later outage.
 

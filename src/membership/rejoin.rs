@@ -2,8 +2,8 @@
 //! name belongs to an existing member.
 //!
 //! # Failure handling
-//! - *The machine was replaced and has a new address.* The name is enough if only one member has
-//!   it.
+//! - *The machine was replaced and has a new address.* The name alone identifies the member, unless
+//!   several members share it.
 //! - *Several members have the same name.* The address selects among them.
 //! - *A second node was given the name by mistake.* A member that appears to be up is never
 //!   replaced.
@@ -27,7 +27,7 @@ use super::facts;
 use super::gossip::Liveness;
 
 /// The amount that a rejoining node adds to the highest boot counter known to its peers. The gap
-/// keeps dots unique even if the peers missed some starts.
+/// keeps dots (write identifiers) unique even if the peers missed some starts.
 pub(super) const BOOT_COUNTER_GAP: u32 = 1_000;
 /// The milliseconds that a rejoining node adds to the highest liveness marker known to its peers.
 /// The gap exceeds the time that a marker needs to spread.
@@ -49,8 +49,8 @@ pub struct FormerMember {
 }
 
 impl FormerMember {
-    /// Stores a liveness marker in the new data directory that is above all markers of the lost
-    /// one. Call this before writing the member's identity. Blocks the calling thread.
+    /// Stores a liveness marker in the new data directory. The marker is above all markers of the
+    /// lost directory. Call this before writing the member's identity. Blocks the calling thread.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
@@ -152,7 +152,7 @@ impl Membership {
         let mut lookup = MemberLookup::default();
         let mut members = self.state.book.all();
         members.retain(|record| layout.member(record.node).is_some());
-        // This node is not in its own address book, but it may have the same name.
+        // This node may have the requested name itself, and it is not in its own address book.
         let mut own = peers.iter().filter(|peer| peer.node == me);
         let is_shared = own.any(|peer| peer.facts.get(facts::NAME).is_some_and(|own| own == name));
         let matching = find_by_name(&members, name, address)

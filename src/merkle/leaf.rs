@@ -32,8 +32,8 @@ impl Leaf {
     }
 }
 
-/// Hash of a row's key. It selects the row's leaf and is an input to the row's contribution to that
-/// leaf.
+/// Hash of a row's key. It selects the row's leaf. It is also used to compute the value that the
+/// row adds to that leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowHash(u128);
 

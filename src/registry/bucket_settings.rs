@@ -49,8 +49,8 @@ impl Registry {
         self.change_bucket(RegistryRequest::ChangeSettings { name, id, change }, bucket).await
     }
 
-    /// Fails if any member runs a release without the newer settings. Such a member would drop
-    /// those settings when it changes another one.
+    /// Fails if any member runs a release that does not support the newer settings. Such a member
+    /// would drop those settings whenever it changed any other setting.
     pub(super) fn require_setting_support(&self) -> Result<(), RegistryError> {
         let Some(outdated) = self.coordinator.member_behind()? else { return Ok(()) };
         let reason = format!(

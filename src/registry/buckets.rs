@@ -24,7 +24,8 @@ use super::settings::BucketSettings;
 const DEFAULT_REPLICATION_FACTOR: u8 = 3;
 /// Number of index shards across which a bucket's keys are spread.
 const INDEX_SHARDS: u16 = 16;
-/// Maximum time that this node waits for a bucket change that another replica has already applied.
+/// Maximum time that this node waits to receive a bucket change after another replica has applied
+/// it.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which a waiting node checks whether a change has arrived.
 pub(super) const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -150,8 +151,8 @@ impl Registry {
             Some(existing) => {
                 row.epoch = existing.epoch.saturating_add(1);
                 row.former = existing.predecessors_including_self();
-                // Leftover data of the previous bucket keeps its replica count, so its erasure
-                // codes must stay known.
+                // Data of the deleted bucket with this name may remain. Its erasure codes determine
+                // how many nodes hold that data, so the new row keeps them.
                 let codes = existing.settings.codes.clone();
                 row.settings = Arc::new(BucketSettings { codes, ..(*row.settings).clone() });
             }
@@ -176,9 +177,8 @@ impl Registry {
         }
     }
 
-    /// Applies a change that writes depend on, and increments the bucket epoch. Returns only after
-    /// enough members have the new epoch to prevent any write from an older epoch from being
-    /// acknowledged.
+    /// Applies a change that affects writes, and increments the bucket epoch. Returns only when so
+    /// many members have the new epoch that no write of an older epoch can be acknowledged.
     pub(super) async fn apply_with_new_epoch(
         &self,
         name: &BucketName,
@@ -214,9 +214,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Returns the current version of `bucket` at the level that the request specified. A
-    /// coordinator calls this after a replica rejected a write because the bucket had changed, and
-    /// may then retry the write once.
+    /// Returns the current version of `bucket`, keeping any consistency level that the request
+    /// specified. A coordinator calls this after a replica rejected a write because the bucket had
+    /// changed, and may then retry the write once.
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and

@@ -160,7 +160,8 @@ impl RegistryCache {
         let is_deleted_root = row.deleted && row.owner.0 == ROOT_OWNER_ID;
         tables.credentials.insert(id, (row, credential));
         if is_deleted_root {
-            // A rotation leaves two root credentials. The remaining one now represents the owner.
+            // Two root credentials exist during a rotation. When one is deleted, the other
+            // represents the owner.
             let mut rows = tables.credentials.values().map(|(row, _)| row);
             if let Some(root) = rows.find(|row| !row.deleted && row.owner.0 == ROOT_OWNER_ID) {
                 tables.owners.insert(root.owner.clone(), root.access_key_id.clone());
@@ -169,7 +170,7 @@ impl RegistryCache {
     }
 
     /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
-    /// during its emptiness check, while its replicas reject writes.
+    /// during the check that it is empty, although its replicas reject writes.
     pub(super) fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let cached =
@@ -259,8 +260,8 @@ impl RegistryCache {
         self.credential(&id).filter(|credential| credential.owner == *owner)
     }
 
-    /// Returns the name of `owner`'s credential and the combined quota for its buckets, if it has a
-    /// quota.
+    /// Returns the name of `owner`'s credential and the combined quota for the owner's buckets, or
+    /// `None` if there is no quota.
     pub(super) fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
         let tables = self.tables.read();
         let (row, _) = tables.credentials.get(tables.owners.get(owner)?)?;
@@ -351,8 +352,8 @@ impl Tables {
     /// Returns the write path that applies to the rows of a routing key.
     ///
     /// After a bucket stops being `strong`, its last-write-wins writes ignore Paxos promises. Paxos
-    /// rounds must then stop, because they could overwrite those writes. A deleted bucket accepts
-    /// no writes.
+    /// rounds must then stop, because a round could overwrite those writes. A deleted bucket
+    /// accepts no writes.
     fn replication_mode(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {
@@ -390,8 +391,8 @@ impl Guard for RegistryCache {
                 None | Some((BucketState::Active | BucketState::Deleting, _)),
                 WritePurpose::Repair | WritePurpose::Exchange { .. },
             ) => Ok(Verdict::Take),
-            // Replicas must also converge on the tombstones of a deleted bucket, so that those can
-            // be purged. Hints for the bucket are obsolete.
+            // Replicas must also converge on the tombstones of a deleted bucket, so that the
+            // tombstones can be purged. Hints for the bucket are obsolete.
             (Some((BucketState::Deleted, _)), WritePurpose::Exchange { .. }) => Ok(Verdict::Take),
             (Some((BucketState::Deleted, _)), WritePurpose::Repair) => Ok(Verdict::Outlived),
             // A round that only re-commits the current value adds no new data, so it is safe

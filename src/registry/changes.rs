@@ -23,7 +23,7 @@ use super::secret_rotation::SecretState;
 use super::service::Registry;
 use super::settings::{Quota, SettingsChange};
 
-/// RPC service for registry requests. The catalog's requests about objects use the same service.
+/// RPC service for registry requests. The object catalog uses the same service for its requests.
 pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
 
 /// Timeout for a response from a peer.
@@ -184,8 +184,8 @@ impl Registry {
         let forwarded = match change_coordinator == self.coordinator.site().node {
             true => None,
             false => {
-                // The coordinator may have to wait until members that missed the change can no
-                // longer use their stale registry.
+                // Members that missed the change may keep using their stale registry for a limited
+                // time. The coordinator may have to wait for that time to pass.
                 let timeout =
                     RESPONSE_TIMEOUT + max_registry_staleness(usize::from(MAX_REPLICATION_FACTOR));
                 Some(
@@ -207,8 +207,8 @@ impl Registry {
             }
             Some(result) => {
                 let reply = result?;
-                // The coordinator may consider this node down and skip it. This node fetches the
-                // change so that its client can see it.
+                // The coordinator may consider this node down and not send it the change. This node
+                // therefore fetches the change, so that its client sees the result.
                 if let Err(error) =
                     self.fetch_change(change_coordinator, request.changed_row(&reply)).await
                 {

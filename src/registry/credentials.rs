@@ -158,7 +158,8 @@ impl Registry {
         self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
     }
 
-    /// Deletes a credential. Members that are down accept it until they learn of the deletion.
+    /// Deletes a credential. Members that are down accept the credential until they learn of the
+    /// deletion.
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and

@@ -1,6 +1,6 @@
-//! Bucket deletion. A bucket is first fenced, then checked for emptiness, and only then deleted.
-//! The check sees every write acknowledged before the fence, and no write is acknowledged after the
-//! fence.
+//! Bucket deletion. A bucket is first fenced, so that its replicas reject new writes. It is then
+//! checked for emptiness, and only then deleted. The check sees every write acknowledged before the
+//! fence, and no write is acknowledged after the fence.
 //!
 //! # Failure handling
 //! - *The deleting member fails after the fence.* That member finishes the deletion when it
@@ -48,8 +48,8 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::BucketNotEmpty`] or [`RegistryError::NoSuchBucket`]. Returns
     /// [`RegistryError::Unavailable`] if too many members are down. All members must be up if the
-    /// bucket has a sloppy level, or if its replicas have not been verified since it left a sloppy
-    /// level.
+    /// bucket has a sloppy level, or if it had one and its replicas have not been verified in sync
+    /// since.
     pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change(RegistryRequest::DeleteBucket { name, id }).await.map(drop)
@@ -140,9 +140,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Waits for the outcome of a deletion that this node started and another member took over.
-    /// That member either considered this node down or received its own request to delete the
-    /// bucket.
+    /// Waits for the outcome of this node's deletion after another member took it over. That member
+    /// either considered this node down or received its own request to delete the bucket.
     ///
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the bucket was reactivated, in which case this
@@ -214,9 +213,9 @@ impl Registry {
 
     /// Completes deletions that were interrupted, for example by a crash.
     ///
-    /// Each member completes its own deletions. The change coordinator also completes those of
-    /// members that are down or whose disk failed. A deletion is resumed only if the previous scan
-    /// also found it, as recorded in `pending`. Returns the deletions that this scan found.
+    /// Each member completes its own deletions. The change coordinator also completes the deletions
+    /// of members that are down or have a failed disk. A deletion is resumed only if the previous
+    /// scan also found it, as recorded in `pending`. Returns the deletions that this scan found.
     async fn finish_deletions(&self, pending: &BTreeSet<BucketName>) -> BTreeSet<BucketName> {
         let mut found = BTreeSet::new();
         if !self.is_writable() {

@@ -70,7 +70,7 @@ pub enum RegistryError {
     #[error("the row was changed concurrently")]
     #[serde(skip)]
     Superseded,
-    /// Concurrent changes to the same row won. The request had no effect.
+    /// The change lost to concurrent changes to the same row. The request had no effect.
     #[error(
         "conflict with concurrent changes to the same row; nothing was changed, retry the request"
     )]
@@ -79,8 +79,8 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
-    /// Converts a retryable error into one with an unknown outcome. Call this after a change has
-    /// made a durable step, because the rest of the change may still take effect.
+    /// Converts a retryable error into one with an unknown outcome. Call this once part of a change
+    /// is durable, because the rest of the change may still take effect.
     #[must_use]
     pub(super) fn with_unknown_outcome(self) -> Self {
         let reason = match self {

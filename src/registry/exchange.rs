@@ -2,9 +2,8 @@
 //! and completes changes whose coordinator failed.
 //!
 //! Every two seconds, each member compares its tables with those of one peer. Members also exchange
-//! accepted Paxos values. A committed change therefore survives even if only one member knew that
-//! it was committed and that member is lost. A member acts only on values that are known to be
-//! committed.
+//! accepted Paxos values. A committed change therefore survives even the loss of the only member
+//! that knew of the commit. A member acts only on values that are known to be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,8 +87,8 @@ impl FullTable {
     }
 }
 
-/// Cached summary of a table, which lets members compare the table without rereading it until it
-/// changes.
+/// Cached summary of a table, which members use to compare the table. The table is reread only
+/// after it changes.
 #[derive(Clone, Debug)]
 pub(super) struct TableSummary {
     pub(super) digest: u128,
@@ -204,8 +203,8 @@ impl Registry {
             return;
         }
         if !self.freshness.has_synced() && !exchange_state.pending.is_empty() {
-            // A bucket that was just created may exist here only as an accepted value, and this
-            // node would reject writes to it.
+            // A bucket that was just created may exist here only as an accepted value, in which
+            // case this node would reject writes to the bucket.
             probe::sometimes("a joining node waits until registry changes in flight are committed");
             return;
         }
@@ -222,8 +221,8 @@ impl Registry {
         }
     }
 
-    /// Merges all fully replicated tables from `peer`. Returns whether this node now has every row
-    /// that `peer` knew to be committed.
+    /// Merges all fully replicated tables from `peer`. Returns whether this node now has all
+    /// committed rows known to `peer`.
     pub(super) async fn exchange_all(&self, peer: NodeId) -> Result<bool, RegistryError> {
         let mut merged = true;
         for table in tables_in(&*self.coordinator.layout()?) {
@@ -340,9 +339,9 @@ impl Registry {
         }
     }
 
-    /// Resolves values that this node accepted and that have stayed uncommitted since the previous
-    /// exchange (`pending`), because their coordinator may have failed. Returns the rows that were
-    /// uncommitted at the start of this call.
+    /// Resolves accepted values whose coordinator may have failed. These are the values that have
+    /// stayed uncommitted on this node since the previous exchange (`pending`). Returns the rows
+    /// that were uncommitted at the start of this call.
     async fn resolve_uncommitted(
         &self,
         pending: BTreeSet<(TableId, Bytes)>,

@@ -1,8 +1,8 @@
 //! Staleness tracking for the local replica of the registry.
 //!
 //! The *freshness time* is the last time at which the local replica had all rows of a majority of
-//! the metadata voters. Only voters count, because other members may have joined as recently as
-//! this node.
+//! the metadata voters. Only voters count, because other members may have just joined and may lack
+//! the same rows as this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,8 +23,7 @@ const PERSIST_INTERVAL_MS: u64 = 60_000;
 struct State {
     /// Time of the last comparison with each member.
     last_comparisons: BTreeMap<NodeId, UnixMillis>,
-    /// Unix time in milliseconds as of which this node has synced with a majority, or zero if it
-    /// never has.
+    /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
     fresh_as_of: u64,
     stored: u64,
 }
@@ -58,8 +57,8 @@ impl Freshness {
         self.state.lock().last_comparisons.insert(peer, now);
     }
 
-    /// Recomputes the time as of which this node has synced with a majority of `voters`, counting
-    /// `me` as synced at `now`. Stores that time periodically, so this call may block.
+    /// Recomputes the freshness time for `voters`, counting `me` as synced at `now`. Stores that
+    /// time periodically, so this call may block.
     ///
     /// # Errors
     /// Returns an error if the time cannot be stored. The new time still applies until the node

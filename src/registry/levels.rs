@@ -1,9 +1,9 @@
 //! Changes to a bucket's consistency level.
 //!
 //! # Failure handling
-//! - *Writes at the old level are in flight.* The change starts a new bucket epoch. It is
-//!   acknowledged only after enough members reject older writes to prevent those writes from
-//!   reaching a quorum.
+//! - *Writes at the old level are in flight.* The change starts a new bucket epoch. The change is
+//!   acknowledged only when so many members reject older writes that those writes cannot reach a
+//!   quorum.
 //! - *A write acknowledged at a sloppy level exists only on a fallback node or on one replica.* A
 //!   Paxos quorum might miss that write. A sloppy bucket must therefore become `strict` first. It
 //!   can become `strong` only after all hints have been delivered and all replicas have then been
@@ -54,8 +54,8 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket does not exist, and
     /// [`RegistryError::Refused`] if the replicas must be verified first. Returns
     /// [`RegistryError::Unavailable`] if too many members are down. All members must be up if the
-    /// bucket is sloppy, or if it is to become `strong` before its transition from a sloppy level
-    /// is complete.
+    /// bucket is sloppy. They must also be up if the new level is `strong` and the bucket's
+    /// transition from a sloppy level is incomplete.
     pub async fn set_level(
         &self,
         bucket: &BucketRecord,
@@ -87,7 +87,8 @@ impl Registry {
             if level == Level::Strong && row.sloppy_until.is_some() {
                 return Err(unverified_replicas_error());
             }
-            // This also applies if an earlier change did not reach all members.
+            // The transition also starts if an earlier change from a sloppy level did not reach all
+            // members.
             let ends_now = !level.is_sloppy() && row.may_take_sloppy_writes();
             transition_epoch = ends_now.then(|| row.epoch.saturating_add(1));
             let sloppy_until = match ends_now {
@@ -106,7 +107,7 @@ impl Registry {
             let bucket = LevelTransition { name, id, epoch, sloppy_until: SLOPPY_PERIOD_OPEN };
             if let Err(error) = self.record_sloppy_period_end(bucket).await {
                 // The level change has succeeded anyway, and `advance_level_transitions` records
-                // the end later.
+                // the end of the sloppy period later.
                 tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
@@ -121,8 +122,8 @@ impl Registry {
         bucket: LevelTransition<'_>,
     ) -> Result<(), RegistryError> {
         self.require_no_hints().await?;
-        // With a slow clock, comparisons that started before the real end would count as
-        // verification.
+        // A slow clock would record too early an end. Replica comparisons that started during the
+        // sloppy period would then count as verification.
         self.coordinator.site().check_clock()?;
         let now = HybridTime::from_millis(self.coordinator.site().clock.wall().0);
         self.set_sloppy_marker(bucket, Some(now), Propagation::Quorum).await

@@ -58,7 +58,7 @@ struct ShardLoss {
     /// The latest value of `detected` that the operator acknowledged.
     #[serde(rename = "a")]
     acknowledged: HybridTime,
-    /// A revision counter, followed by the number of lost objects in the shard that the operator
+    /// A revision counter, followed by the number of the shard's objects whose loss the operator
     /// acknowledged.
     #[serde(rename = "o")]
     objects: (u64, u64),
@@ -111,7 +111,7 @@ impl LossRecords {
         self.shards.values_mut().for_each(|loss| loss.acknowledged = loss.detected);
     }
 
-    /// Returns the number of lost objects in a shard that the operator acknowledged.
+    /// Returns the number of a shard's objects whose loss the operator acknowledged.
     #[must_use]
     pub fn acknowledged_objects(&self, shard: ShardId) -> u64 {
         self.shards.get(&shard).map_or(0, |loss| loss.objects.1)
@@ -169,8 +169,8 @@ impl Registry {
         updated.await?
     }
 
-    /// Records the loss of every index shard in `partition` whose replication factor satisfies
-    /// `is_lost`.
+    /// Records the loss of each index shard in `partition` if its bucket's replication factor
+    /// satisfies `is_lost`.
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be written.

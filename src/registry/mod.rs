@@ -4,7 +4,7 @@
 //! 1. No replica accepts writes to a bucket that is being deleted. A re-created bucket gets a new
 //!    ID, so it inherits no rows from the old bucket.
 //! 2. A bucket change is acknowledged only after all writes that started before the change are
-//!    fenced, which means that they can no longer be acknowledged.
+//!    fenced. A fenced write can no longer be acknowledged.
 //! 3. Secrets are always stored encrypted.
 //! 4. A node authorizes requests from its local replica, unless that replica is staler than the
 //!    operator allows.

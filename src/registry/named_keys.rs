@@ -1,8 +1,8 @@
 //! Named encryption keys, which wrap the data keys of encrypted objects. Like credentials, they are
 //! stored on every node.
 //!
-//! Each name has one or more *generations*. New objects use the newest generation. An older
-//! generation can unwrap its data keys until it is retired.
+//! Each name has one or more *generations*. New objects use the newest generation. Until an older
+//! generation is retired, it can still unwrap the data keys that it wrapped.
 //!
 //! Each generation is stored as a row in the credentials table, so it is committed with Paxos,
 //! replicated to every member and encrypted with the cluster secret. A generation cannot be used to
@@ -37,8 +37,8 @@ const MAX_NAME_LEN: usize = 128;
 /// Name of a key, which has up to 128 ASCII letters, digits, dots, hyphens and underscores.
 ///
 /// A slash between two segments is read as a dot, so the AWS alias `hr/data` is the key `hr.data`.
-/// AWS aliases cannot contain dots, so distinct aliases stay distinct, and the name remains valid
-/// for Vault and for older releases.
+/// AWS aliases cannot contain dots, so distinct aliases stay distinct. The dotted name is also
+/// valid for Vault and for older releases.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyName(String);
@@ -172,8 +172,8 @@ impl Registry {
         }
     }
 
-    /// Generates a random secret. It is never revealed, so it cannot be used to sign requests, even
-    /// on a node of an earlier release.
+    /// Generates a random secret. The secret is never revealed, so it cannot be used to sign
+    /// requests, even on a node of an earlier release.
     fn generate_secret(&self) -> String {
         let entropy = &self.coordinator.site().entropy;
         hex::encode([entropy.next_id(), entropy.next_id()].concat())
@@ -259,8 +259,8 @@ impl Registry {
 
     async fn create_generation(&self, name: &KeyName) -> Result<NamedKey, RegistryError> {
         self.require_encryption_support()?;
-        // Generation numbers are never reused, so that data wrapped with a retired generation is
-        // not mistaken for corrupt data.
+        // Generation numbers are never reused. Otherwise, data that was wrapped with a retired
+        // generation would be mistaken for corrupt data.
         let ids = self.cache.ids_with_prefix(&format!("{KEY_ID_PREFIX}{name}:"));
         let last = ids.iter().filter_map(|id| parse_id(id)).map(|(_, generation)| generation).max();
         let generation = last.unwrap_or(0).saturating_add(1);
@@ -295,7 +295,7 @@ impl Registry {
     /// [`RegistryError::Refused`] if it is the current generation.
     pub fn check_retirable(&self, name: &KeyName, generation: u32) -> Result<(), RegistryError> {
         // If the cluster secret that encrypted a generation is lost, no write can use that
-        // generation, and retiring it is the only way to remove it.
+        // generation. Retirement is the only way to remove such a generation.
         if !self.is_locked() && self.sealed_credentials().contains(&id_of(name, generation)) {
             return Ok(());
         }

@@ -114,7 +114,7 @@ pub struct BucketRecord {
     pub epoch: u64,
     /// Replication factor, which is fixed at creation.
     pub n: u8,
-    /// Number of index shards across which the keys are spread, which is fixed at creation.
+    /// Number of index shards across which the keys are spread. The number is fixed at creation.
     pub index_shards: u16,
     /// Effective consistency level, which is the bucket's level unless the current request
     /// overrides it.

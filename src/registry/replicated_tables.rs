@@ -33,7 +33,7 @@ pub(super) fn tables_in(layout: &Layout) -> impl Iterator<Item = TableId> {
 
 /// Placeholder replication factor for rows of these tables. It is not used for counting replicas.
 const ALL_MEMBERS: u8 = 0;
-/// Epoch of the Paxos rounds on these tables. Rows written before Paxos was introduced have an
+/// Epoch of the Paxos rounds on these tables. Rows written before these tables used Paxos have an
 /// earlier epoch.
 const PAXOS_EPOCH: u32 = 1;
 
@@ -76,8 +76,8 @@ pub(super) fn paxos_read(context: &NodeContext, tombstone: Bytes) -> PaxosOperat
 pub(super) enum Propagation {
     /// The quorum that committed the change.
     Quorum,
-    /// A majority of the replicas of every key in a bucket with this replication factor. This is
-    /// enough to fence earlier writes, unless the bucket uses sloppy quorums.
+    /// For every key, a majority of its replicas at this replication factor. This is enough to
+    /// fence earlier writes, unless the bucket uses sloppy quorums.
     ReplicaQuorums(u8),
     /// All members.
     AllMembers,
@@ -222,14 +222,15 @@ impl Registry {
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let may_miss = propagation.may_miss(members.len());
         let up = |node: &NodeId| coordinator.peers().liveness(*node) == Liveness::Up;
-        // Members that appear to be down are contacted only if they are needed, because that can
-        // take a full request timeout.
+        // Members that appear to be down are contacted only if they are needed, because such a call
+        // can take a full request timeout.
         let down = members.iter().filter(|node| **node != me && !up(node)).count();
         let others = members.into_iter().filter(|node| *node != me);
         let targets = others.filter(|node| up(node) || down > may_miss);
         let calls =
             targets.map(|node| coordinator.replicate(node, row, ALL_MEMBERS, record.clone()));
-        // Each node is called once, and its error contains its name.
+        // Each node is called once and each error names its node, so the errors can be listed as
+        // they are.
         let errors = join_all(calls).await.into_iter().filter_map(Result::err);
         let failed: Vec<String> = errors.map(|error| error.to_string()).collect();
         // The row is committed and the other members use it, even if the local write failed.

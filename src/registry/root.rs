@@ -2,8 +2,8 @@
 //! start.
 //!
 //! # Failure handling
-//! - *All nodes have the same configuration and apply it concurrently.* A node that comes second
-//!   finds that the credential already exists.
+//! - *All nodes have the same configuration and apply it concurrently.* One node creates the
+//!   credential, and the others find that it already exists.
 //! - *The operator changes the root access key ID.* The new credential keeps the buckets of the old
 //!   one, because all root credentials in every cluster have the same owner ID.
 //! - *The configured ID belongs to an existing ordinary credential.* That credential receives the
@@ -36,8 +36,8 @@ pub enum RootChange {
 }
 
 impl Registry {
-    /// Ensures that a root credential with this ID and secret exists. If it already does, no peer
-    /// is contacted, so the call also succeeds on an isolated node.
+    /// Ensures that a root credential with this ID and secret exists. If the credential already
+    /// exists, no peer is contacted, so the call also succeeds on an isolated node.
     ///
     /// # Errors
     /// Returns [`RegistryError::Refused`] if the ID or secret is invalid, and

@@ -57,8 +57,8 @@ pub(super) struct BucketRow {
     #[serde(default, skip_serializing_if = "BucketSettings::is_default")]
     pub(super) settings: Arc<BucketSettings>,
     /// End of the bucket's sloppy period, which is the time at which all members knew the new level
-    /// and held no hints. The value is [`SLOPPY_PERIOD_OPEN`] until the period ends. It is cleared
-    /// once a later repair has verified that the replicas are in sync.
+    /// and held no hints. The value is [`SLOPPY_PERIOD_OPEN`] until the period ends. The field is
+    /// cleared once a later repair has verified that the replicas are in sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sloppy_until: Option<HybridTime>,
     /// Epoch at which the bucket last stopped being `strong`, if it ever did.
@@ -120,8 +120,8 @@ impl FullyReplicated for BucketRow {
     }
 
     fn to_tombstone(&self) -> Self {
-        // The erasure codes are kept, because the nodes that hold fragments must be known as long
-        // as any fragment remains.
+        // The erasure codes are kept because they determine which nodes hold fragments, and some
+        // fragments may remain.
         let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
         Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
     }
@@ -139,8 +139,8 @@ impl BucketRow {
         self.level.is_sloppy() || self.sloppy_until.is_some()
     }
 
-    /// Returns the IDs of the deleted buckets with this name, including this bucket, to be stored
-    /// in the row of a re-created bucket.
+    /// Returns the IDs of the deleted buckets with this name, including this bucket. A re-created
+    /// bucket stores these IDs in its row.
     pub(super) fn predecessors_including_self(&self) -> Vec<BucketId> {
         let surplus = (self.former.len() + 1).saturating_sub(MAX_PREDECESSORS);
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()

@@ -1,5 +1,6 @@
 //! Rotation of the cluster secret. This module selects the secret that encrypts new rows, reports
-//! the rows that still depend on the previous secret, and rewraps credentials and named keys.
+//! the rows that still depend on the previous secret, and rewraps (re-encrypts) credentials and
+//! named keys.
 //!
 //! # Invariants
 //! 1. A row is encrypted only with a secret that every member has. A node with two secrets keeps
@@ -23,8 +24,8 @@ use super::rows::CredentialRow;
 use super::secret_box::{SecretDecryptionError, SecretRole};
 use super::service::Registry;
 
-/// ID of the rotation marker row. It has the prefix of named keys, so no release accepts it as an
-/// access key ID.
+/// ID of the rotation marker row. The ID starts with the prefix of named keys, so no release
+/// accepts it as an access key ID.
 pub(super) const ROTATION_MARKER_ID: &str = "key:#secret";
 /// Maximum number of rows that one call rewraps. The limit keeps admin requests short.
 const REWRAP_BATCH: usize = 100;

@@ -37,7 +37,7 @@ impl Registry {
         Tables::default().with::<BucketRow>().with::<CredentialRow>()
     }
 
-    /// Creates the registry. `cache` is the cache that tracks the local replica of `coordinator`.
+    /// Creates the registry. `cache` must track the local replica that `coordinator` uses.
     ///
     /// The registry authorizes requests for up to `max_staleness` while the node is cut off from
     /// the majority. It serves lookups immediately, but does no background work until its workers
@@ -102,7 +102,7 @@ impl Registry {
     }
 
     /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
-    /// during its emptiness check, while its replicas reject writes.
+    /// during the check that it is empty, although its replicas reject writes.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
         self.cache.bucket(name)
@@ -145,8 +145,8 @@ impl Registry {
         self.cache.credential_of(owner)
     }
 
-    /// Returns the name of `owner`'s credential and the combined quota for its buckets, or `None`
-    /// if there is no quota.
+    /// Returns the name of `owner`'s credential and the combined quota for the owner's buckets, or
+    /// `None` if there is no quota.
     #[must_use]
     pub fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
         self.cache.quota_of(owner)
@@ -164,8 +164,8 @@ impl Registry {
         self.cache.is_locked()
     }
 
-    /// Returns the access key IDs of credentials that were encrypted with a `cluster.secret` that
-    /// this node does not have. Such credentials cannot be used to sign requests.
+    /// Returns the access key IDs of the credentials that this node cannot decrypt because it lacks
+    /// their `cluster.secret`. Such credentials cannot be used to sign requests.
     #[must_use]
     pub fn sealed_credentials(&self) -> Vec<String> {
         self.cache.undecryptable_ids()

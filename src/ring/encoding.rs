@@ -34,8 +34,8 @@ struct UncheckedLayout {
     partitions: PartitionCount,
     members: Vec<Member>,
     lists: ByteBuf,
-    /// Absent in a first layout. Releases that predate this field report a digest mismatch when it
-    /// is present.
+    /// This field is absent in a first layout. Releases that predate the field report a digest
+    /// mismatch when it is present.
     #[serde(default)]
     course: Option<Rebalance>,
     digest: ByteArray<16>,
@@ -195,8 +195,8 @@ mod tests {
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
 
-            // Flipping a bit in the name of a field that has a default can still leave a valid
-            // layout.
+            // The layout can stay valid if the flipped bit is in a field's name, because a missing
+            // field may have a default.
             if let Ok(read) = decode_format::<Layout>(&bytes) {
                 assert_eq!(read, layout());
             }

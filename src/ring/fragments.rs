@@ -6,16 +6,16 @@ use super::layout::Layout;
 use super::token::Partition;
 use crate::types::{Code, Zone};
 
-/// The replication factor used as the baseline. A code must survive a zone loss wherever this many
-/// replicas would.
+/// The replication factor used as the baseline. If this many replicas of a partition would survive
+/// the loss of a zone, a code must survive it too.
 const BASELINE_REPLICATION_FACTOR: usize = 3;
 
 /// A summary of how a layout spreads erasure-coded fragments over zones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FragmentPlacement {
-    /// The highest zone load of any partition, where element `i` applies to a code with `i + 1`
-    /// fragments. The zone load is the largest number of fragments in one zone. The vector is as
-    /// long as the shortest preference list.
+    /// The highest zone load of any partition. A partition's zone load is the largest number of its
+    /// fragments in one zone. Element `i` applies to a code with `i + 1` fragments. The vector is
+    /// as long as the shortest preference list.
     zone_loads: Vec<usize>,
 }
 
@@ -48,8 +48,8 @@ impl Layout {
         self.course().goal.as_deref().unwrap_or(self)
     }
 
-    /// Returns whether a plan is in progress whose shortest preference list is shorter than any
-    /// current list.
+    /// Returns whether a plan in progress will make some preference list shorter than every current
+    /// list.
     #[must_use]
     pub fn is_shrinking(&self) -> bool {
         self.course()

@@ -1,9 +1,10 @@
-//! Load balancing by chains of moves, for nodes that no single move can bring within their bounds.
+//! Load balancing by chains of moves. A move reassigns one replica of a partition to another node.
+//! Chains are used when no single move can bring a node's load within its bounds.
 //!
 //! Placement is a flow from partitions through zones to nodes. A chain found by breadth-first
 //! search is a shortest augmenting path (Edmonds and Karp, 1972), so the search succeeds whenever
-//! any sequence of moves would help. A chain is applied in reverse order, which keeps the rows
-//! valid after every move.
+//! any sequence of moves would help. A chain is applied in reverse order, which keeps the
+//! preference lists (rows) valid after every move.
 
 use std::collections::VecDeque;
 

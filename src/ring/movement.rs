@@ -37,8 +37,9 @@ impl Layout {
         Movement { moved, minimum: self.movement_minimum(to, n) }
     }
 
-    /// Returns the larger of two lower bounds: the replicas that underloaded nodes must gain, and
-    /// the replicas that remain after each node keeps as many as its upper bound allows.
+    /// Returns the larger of two lower bounds on the movement. The first is the number of replicas
+    /// that underloaded nodes must gain. The second is the number of replicas left over if each
+    /// node keeps as many as its upper bound allows.
     fn movement_minimum(&self, to: &Self, n: usize) -> usize {
         let roster = Roster::of(to.members());
         let shares = FairShares::new(&roster, to.partitions().get(), n);

@@ -11,7 +11,8 @@ use super::roster::{Rank, Roster};
 use super::tail;
 use super::token::PartitionCount;
 
-/// The marker for an unassigned slot. `MEMBERS_MAX` keeps every real rank below this value.
+/// The marker for an unassigned slot. `MEMBERS_MAX` keeps every real rank (index of a storage node)
+/// below this value.
 pub(super) const VACANT: Rank = Rank::MAX;
 
 /// The number of nodes retained from each partition's ring walk.

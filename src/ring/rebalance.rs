@@ -13,8 +13,8 @@ use crate::types::NodeId;
 /// a node serves only one epoch of a partition at a time.
 ///
 /// An epoch combines the layout version that started it with that version's random nonce. The nonce
-/// is needed because metadata voters that were rolled back could issue the same version number
-/// twice.
+/// is needed because the metadata voters could issue the same version number twice if their data
+/// was rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
@@ -170,7 +170,7 @@ pub struct Rebalance {
     /// The members before the current plan was committed. Cancelling the plan restores them.
     #[serde(rename = "o", default, skip_serializing_if = "Vec::is_empty")]
     pub origin: Vec<Member>,
-    /// Abandoned members, which the plan removes without waiting for them because they were down.
+    /// Abandoned members. They were down, so the plan removes them without waiting for them.
     #[serde(rename = "x", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<NodeId>,
     /// Changes that are staged but not yet committed.

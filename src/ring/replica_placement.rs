@@ -2,7 +2,8 @@
 //! bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
 //!
 //! # Invariants
-//! 1. The nodes of a filled row are distinct, and no zone exceeds the roster's zone limit.
+//! 1. The nodes of a filled row (one partition's preference list) are distinct, and no zone exceeds
+//!    the roster's zone limit.
 //! 2. `loads` equals the number of filled slots of each node.
 
 use super::move_chains;
@@ -145,7 +146,8 @@ impl<'a> ReplicaPlacement<'a> {
         move_chains::balance(self);
     }
 
-    /// Moves partitions to a node below its lower bound from nodes above their fair share.
+    /// Fills a node that is below its lower bound, by taking partitions from nodes above their fair
+    /// share.
     fn fill_to_lower_bound(&mut self, rank: Rank) {
         if self.load(rank) >= self.shares.lower_bound(rank) {
             return;
@@ -160,7 +162,8 @@ impl<'a> ReplicaPlacement<'a> {
         }
     }
 
-    /// Returns the slot of the most overloaded node in a row that `recipient` may replace.
+    /// Among the nodes of a row that `recipient` may replace, finds the most overloaded one and
+    /// returns its slot.
     fn fullest_slot(&self, partition: u32, recipient: Rank) -> Option<usize> {
         let row = self.table.row(partition);
         if row.contains(&recipient) {

@@ -1,5 +1,5 @@
-//! Best-effort placement of the slots after the first three. These slots hold fallback nodes and
-//! the additional fragments of wide erasure codes.
+//! Best-effort placement of the slots after the first three in each preference list (row). These
+//! slots hold fallback nodes and the additional fragments of wide erasure codes.
 
 use super::placement::{PlacementInput, PlacementTable, VACANT};
 use super::roster::{Rank, Roster};
@@ -99,7 +99,8 @@ impl<'a> Column<'a> {
     fn choose(&self, partition: u32, walk: &[Rank], previous: &PlacementTable) -> Rank {
         let row = previous.row(partition);
         let (before, after) = row.split_at((self.slot + 1).min(row.len()));
-        // Skip nodes that had a later slot, because moving one would shift all following slots.
+        // Skip nodes that had a later slot in the previous layout, because moving such a node would
+        // shift all following slots.
         let is_eligible =
             |rank: &Rank| *rank != VACANT && !after.contains(rank) && self.admits(partition, *rank);
         let is_underloaded = |rank: &Rank| self.load(*rank) < self.shares.lower_bound(*rank);
@@ -126,7 +127,8 @@ impl<'a> Column<'a> {
             .unwrap_or(VACANT)
     }
 
-    /// Moves slots to a node below its lower bound from nodes above their fair share.
+    /// Fills a node that is below its lower bound, by taking slots from nodes above their fair
+    /// share.
     fn fill_to_lower_bound(&mut self, rank: Rank) {
         let missing = self.shares.lower_bound(rank).saturating_sub(self.load(rank));
         let steps = missing * ROWS_PER_MISSING_PARTITION;

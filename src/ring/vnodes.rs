@@ -8,7 +8,8 @@ use super::roster::Rank;
 use super::token::Token;
 use crate::types::NodeId;
 
-/// The number of virtual nodes for a node of mean capacity. The number is proportional to capacity.
+/// The number of virtual nodes for a node of mean capacity. Other nodes get a number in proportion
+/// to their capacity.
 const VNODES_MEAN: u64 = 256;
 /// The maximum number of virtual nodes that a walk visits. Nodes not found by then are too small to
 /// matter, and placement chooses by load instead.
@@ -22,7 +23,7 @@ struct Vnode {
 }
 
 impl Hash for Vnode {
-    // Hash explicit bytes, because the derived implementation can differ between compilers and
+    // Hash explicit bytes, because a derived `Hash` implementation can differ between compilers and
     // platforms.
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(self.node.as_bytes());

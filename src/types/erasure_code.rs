@@ -28,7 +28,8 @@ pub struct ParseCodeError {
 }
 
 impl Code {
-    /// Minimum number of data fragments. With one, every fragment would be a full replica.
+    /// Minimum number of data fragments. With one data fragment, every fragment would be a full
+    /// replica.
     pub const DATA_MIN: u8 = 2;
     /// Maximum number of data fragments.
     pub const DATA_MAX: u8 = 16;

@@ -40,7 +40,8 @@ pub fn with_names(text: &str, names: &BTreeMap<NodeId, String>) -> String {
     remove_repeated_parts(&message)
 }
 
-/// Removes each semicolon-separated part that repeats an earlier part or the cause at its end.
+/// Removes each semicolon-separated part that repeats an earlier part, or that repeats the cause at
+/// the end of an earlier part.
 fn remove_repeated_parts(text: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in text.split("; ") {

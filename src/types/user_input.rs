@@ -18,9 +18,9 @@ pub enum TextDecodeError {
     Zeros,
 }
 
-/// Decodes a text file. It accepts UTF-8 with or without a byte order mark, and UTF-16 with one, as
-/// saved by Windows programs. The mark is removed. In a file without line feeds, carriage returns
-/// (classic Mac OS line endings) become line feeds.
+/// Decodes a text file. It accepts UTF-8 with or without a byte order mark. It also accepts UTF-16
+/// with a mark, which Windows programs write. The mark is removed. In a file without line feeds,
+/// carriage returns (classic Mac OS line endings) become line feeds.
 ///
 /// # Errors
 /// Returns [`TextDecodeError`] if the encoding is not supported.

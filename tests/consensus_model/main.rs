@@ -2,10 +2,10 @@
 //! interleaving of a few operations on one key. The model includes lost, delayed and duplicated
 //! messages, coordinator crashes, power loss, disk loss, anti-entropy and purges.
 //!
-//! In every state, the results returned to clients must be linearizable together with a new read
-//! from any majority. The tests then break each rule of `quorate::consensus::rules` in turn, as
-//! well as each obligation of the code that drives the acceptor and proposer. The search must find
-//! a violation for each. `docs/internals/paxos.md` describes the coverage.
+//! In every state, the history of client results must be linearizable, even if a new read from any
+//! majority is appended to it. The tests then break each rule of `quorate::consensus::rules` in
+//! turn. They also break each obligation of the code that drives the acceptor and proposer. The
+//! search must find a violation in every case. `docs/internals/paxos.md` describes the coverage.
 
 mod history;
 mod plan;

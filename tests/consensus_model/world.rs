@@ -118,8 +118,9 @@ pub(crate) struct ModelState {
     pub(crate) nodes: Vec<Node>,
     clients: Vec<Client>,
     messages: BTreeSet<Arc<Message>>,
-    /// The operation whose new messages are delivered next. This reduces the state space, because
-    /// the coordinator's last step could equally have happened just before one of those deliveries.
+    /// The operation whose new messages are delivered next. Delivering them first reduces the state
+    /// space. No behaviour is lost, because the coordinator's last step could equally have happened
+    /// just before one of those deliveries.
     next_operation: Option<usize>,
     /// The number of nodes that have received anything. The untouched nodes are symmetric, so only
     /// the first of them is explored.
@@ -551,8 +552,8 @@ impl Plan {
         }
     }
 
-    /// Copies the other nodes' fence and purge watermark to the wiped node, and erases its value if
-    /// they have purged it (rule 11).
+    /// Copies the other nodes' fence and purge watermark to the wiped node, and erases the wiped
+    /// node's value if the others have purged that value (rule 11).
     fn copy_watermarks(&self, state: &mut ModelState, theirs: Option<Ballot>) {
         let of = |index: usize| state.nodes[index].vote_state;
         let fence = of(1).fence.max(of(2).fence);

@@ -98,8 +98,8 @@ fn fuzz(directory: &Path, [corpus, words]: [&Path; 2], running: &mut (&Target, R
     let mut pointers = pointers.as_mut_ptr();
 
     RUNNING.set(ptr::from_mut(running).cast());
-    // SAFETY: there are `count` arguments. They and the target of `RUNNING` outlive the driver
-    // call. libFuzzer calls `read_one` only on this thread.
+    // SAFETY: there are `count` arguments. The arguments and the value that `RUNNING` points to
+    // outlive the driver call. libFuzzer calls `read_one` only on this thread.
     let status = unsafe { LLVMFuzzerRunDriver(&raw mut count, &raw mut pointers, read_one) };
     std::process::exit(status);
 }

@@ -350,8 +350,8 @@ pub(crate) fn fixtures(names: &[&str]) -> Vec<Vec<u8>> {
     names.iter().map(|name| fixture(&format!("format-1/{name}.hex"))).collect()
 }
 
-/// Fuzzes a row type. It merges each decoded row with the previous one in both orders, and passes
-/// the results to `inspect` to exercise their accessors.
+/// Fuzzes a row type. Each decoded row is merged with the previous row in both orders. The merged
+/// rows are passed to `inspect`, which exercises their accessors.
 pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, inspect: impl Fn(&R)) {
     let node = NodeId::from_bytes([1; 16]);
     let (actor, stamp) = (Actor { node, boot: 2, stint: 3 }, Stamp { time: HybridTime(7), node });

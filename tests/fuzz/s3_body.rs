@@ -77,7 +77,8 @@ pub(in crate::s3) fn framed_bodies() {
         for trailing in [TrailerPolicy::Expected, TrailerPolicy::Forbidden] {
             let one_shot = decode(input, input.len().max(1), decoder(None, trailing));
             let bytewise = decode(input, 1, decoder(None, trailing));
-            // Ignore the error, because an invalid body may fail at different points.
+            // Do not compare the errors, because an invalid body may fail at a different point for
+            // each piece size.
             assert_eq!(one_shot.as_ref().ok(), bytewise.as_ref().ok());
             outcome += &one_shot.map_or_else(|code| code, |body| (body.len() > 5).to_string());
         }

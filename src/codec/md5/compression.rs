@@ -29,8 +29,8 @@ const SINES: [u32; 64] = [
     0x6fa8_7e4f, 0xfe2c_e6e0, 0xa301_4314, 0x4e08_11a1, 0xf753_7e82, 0xbd3a_f235, 0x2ad7_d2bb, 0xeb86_d391,
 ];
 
-/// Returns the table through an optimization barrier. The compiler would otherwise add the
-/// constants last, which lengthens the dependency chain between steps.
+/// Returns the table of constants through an optimization barrier. The compiler would otherwise add
+/// the constants last, which lengthens the dependency chain between steps.
 fn sines() -> &'static [u32; 64] {
     std::hint::black_box(&SINES)
 }

@@ -32,8 +32,9 @@ const BATCH_BLOCKS: usize = 4096;
 /// The process-wide group of active inputs. A digest does not depend on the other inputs in its
 /// group.
 static GROUP: HashGroup = HashGroup::new();
-/// Separate group for the low-priority bulk threads. The OS may deschedule such a thread, which
-/// blocks every thread that needs one of the inputs it has locked.
+/// Separate group for the low-priority bulk threads. The OS may deschedule a bulk thread while it
+/// holds the locks of several inputs. In a shared group, that would block every thread that needs
+/// one of those inputs.
 static BULK_GROUP: HashGroup = HashGroup::new();
 
 #[derive(Debug)]
@@ -97,8 +98,8 @@ impl SharedMd5 {
         while self.input.pending.lock().exceeds(share) && self.hash_batch() {}
     }
 
-    /// Returns the digest of the input. Calling it later gives other threads more time to hash the
-    /// buffered data.
+    /// Returns the digest of the input. Calling this method later gives other threads more time to
+    /// hash the buffered data.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
         while self.lanes.is_some() && self.hash_batch() {}
@@ -119,7 +120,8 @@ impl SharedMd5 {
             }
             others.retain_mut(Lane::has_block);
             if others.is_empty() && !was_alone && remaining < BATCH_BLOCKS {
-                // End the batch, because the next one may find other inputs.
+                // End the batch, because the next batch may find other inputs to hash with this
+                // one.
                 break;
             }
             let blocks = others.iter().chain([&own]).map(Lane::blocks).fold(remaining, Ord::min);
@@ -156,8 +158,8 @@ impl HashGroup {
         }
     }
 
-    /// Selects unlocked inputs with buffered data for the lanes that `own` does not use. The
-    /// selection is round-robin.
+    /// Selects other inputs to fill the lanes that `own` does not use. It takes unlocked inputs
+    /// that have buffered data, in round-robin order.
     fn select_others(&self, own: &Arc<HashInput>) -> Vec<Arc<HashInput>> {
         let (mut inputs, mut found) = (self.0.lock(), Vec::new());
         for _ in 0..inputs.len() {

@@ -1,5 +1,5 @@
-//! Default encryption of a bucket, which applies to objects whose request specifies none (S3 API
-//! reference, `ServerSideEncryptionRule`).
+//! Default encryption of a bucket, which applies when a write request specifies no encryption (S3
+//! API reference, `ServerSideEncryptionRule`).
 
 use serde::{Deserialize, Serialize};
 
@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 pub struct DefaultEncryption {
     /// Key with which objects are encrypted.
     pub under: DefaultKey,
-    /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no
-    /// other effect.
+    /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back to clients
+    /// and has no other effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bucket_key: bool,
     /// The rule's `BlockedEncryptionTypes`, if it has that element.

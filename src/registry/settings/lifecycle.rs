@@ -48,8 +48,8 @@ pub struct LifecycleRule {
     pub noncurrent_transitions: Vec<NoncurrentTransition>,
 }
 
-/// Exemption of small objects from transitions. It does not apply to rules with their own size
-/// filter.
+/// Exemption of small objects from transitions. The exemption does not apply to rules with their
+/// own size filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SmallObjectRule {
     /// Objects below 128 KiB do not transition to any class.
@@ -76,14 +76,16 @@ pub struct Transition {
 pub enum TransitionTime {
     /// This many days after the version was written.
     Days(u32),
-    /// At this time, or immediately for versions written later.
+    /// The action is due at this time. For a version written after this time, it is due
+    /// immediately.
     Date(UnixMillis),
 }
 
 /// Transition of a noncurrent version to another storage class (`NoncurrentVersionTransition`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentTransition {
-    /// Time at which the transition is due, and the number of newer versions that are exempt.
+    /// Time at which the transition is due, and the number of newest noncurrent versions that are
+    /// exempt from it.
     pub after: NoncurrentExpiration,
     /// Target storage class.
     pub class: StorageClass,
@@ -94,7 +96,8 @@ pub struct NoncurrentTransition {
 pub enum Expiration {
     /// This many days after the version was written.
     Days(u32),
-    /// At this time, or immediately for versions written later.
+    /// The action is due at this time. For a version written after this time, it is due
+    /// immediately.
     Date(UnixMillis),
     /// Applies only to a delete marker, which expires once no other version of its key remains.
     DeleteMarker,

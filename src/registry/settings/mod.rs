@@ -87,8 +87,9 @@ pub struct BucketSettings {
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
-    /// Erasure codes that objects in the bucket may use. The set only grows, because the number of
-    /// nodes that hold a partition's data must be known as long as any of that data remains.
+    /// Erasure codes that objects in the bucket may use. A code determines how many nodes hold an
+    /// object's data, which must be known as long as the data remains. The set therefore only
+    /// grows.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub codes: BTreeSet<Code>,
 }
@@ -121,8 +122,8 @@ impl KvMode {
 pub enum Ownership {
     /// The bucket owner owns every object, and ACLs have no effect.
     BucketOwnerEnforced,
-    /// The bucket owner owns an object if the writer grants it full control. Otherwise the writer
-    /// owns the object.
+    /// The bucket owner owns an object if the writer grants the bucket owner full control.
+    /// Otherwise the writer owns the object.
     BucketOwnerPreferred,
     /// The writer owns the object. This is the default.
     ObjectWriter,
@@ -177,7 +178,7 @@ pub enum SettingsChange {
 impl SettingsChange {
     /// Returns whether this setting is unknown to releases that do not publish
     /// [`SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES). Such
-    /// releases would drop it when they change another setting.
+    /// releases would drop the setting when they change another setting.
     pub(in crate::registry) fn is_unknown_to_old_releases(&self) -> bool {
         match self {
             Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,

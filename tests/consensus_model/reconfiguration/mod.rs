@@ -1,10 +1,11 @@
 //! A model check of reconfiguration under client load. It runs the production rules of
 //! `quorate::reconfiguration`, with the production acceptor and proposer, on one key through
-//! several consecutive changes. That module's comment lists what the model does not cover.
+//! several consecutive changes. The comment of `quorate::reconfiguration` lists what the model does
+//! not cover.
 //!
-//! In every state, the results returned to clients must be linearizable together with a new read
-//! from any majority of any epoch, and the replicas must be able to make progress. The tests then
-//! break each rule in turn, and require the search to find a violation.
+//! In every state, the history of client results must be linearizable, even if a new read from any
+//! majority of any epoch is appended to it. The replicas must also be able to make progress. The
+//! tests then break each rule in turn, and require the search to find a violation.
 
 mod plan;
 mod suite;

@@ -74,8 +74,8 @@ pub(crate) struct Plan {
     pub(crate) operations: Vec<PlannedOperation>,
     /// The possible sets of nodes that hold the initial value, as bit masks.
     pub(crate) initial_holders: Vec<u8>,
-    /// Whether the remaining replicas also merge the previous replicas, which the next change may
-    /// have to wait for.
+    /// Whether the remaining replicas also merge the state of the previous replicas. The next
+    /// change may have to wait for those merges.
     pub(crate) settles: bool,
     pub(crate) transfers: BackgroundTransfers,
     /// Whether other steps may happen between reading a source replica and merging its state.
@@ -219,9 +219,10 @@ faults! {
     MergeBeforeFollow,
     /// A joining replica counts after merging a single source.
     MergeFromOne,
-    /// A joining replica merges from a previous replica that never counted.
+    /// A joining replica merges from a previous replica that never counted towards a quorum.
     MergeFromNewcomer,
-    /// The next change does not wait until a majority has merged the previous replicas.
+    /// The next change does not wait until a majority has merged the state of the previous
+    /// replicas.
     ChangeUnproven,
     /// A remaining replica merges values but not promises.
     PromisesUnproven,
@@ -231,7 +232,7 @@ faults! {
     SeveralLeave,
     /// A node serves requests of a superseded epoch.
     OldEpochServed,
-    /// A returning replica counts immediately because it still has old data.
+    /// A returning replica counts towards a quorum immediately, because it still has old data.
     TenureOverlooked,
     /// A node with a wiped disk joins again in the current epoch.
     EmptiedJoinsAgain,

@@ -102,7 +102,8 @@ pub(crate) enum Violation {
     NotLinearizable,
     /// A former replica was dropped although its value is not on a majority.
     Dropped,
-    /// Too few replicas count, and too few sources remain for the others to catch up.
+    /// Too few replicas count towards a quorum, and too few sources remain for the others to catch
+    /// up.
     Stuck,
 }
 
@@ -174,7 +175,8 @@ fn set_bits(mask: u8) -> impl Iterator<Item = usize> {
 }
 
 impl Plan {
-    /// Returns whether a replica counts under assignments that its node has adopted or will adopt.
+    /// Returns whether a replica counts towards a quorum under `assignments`, which its node has
+    /// adopted or will adopt.
     fn counts_in(&self, at: &Node, assignments: &ReplicaAssignments) -> bool {
         let has_merged_any =
             || at.replica.serves(assignments.epoch) && !at.replica.merged().is_empty();
@@ -415,8 +417,9 @@ impl Plan {
         Some(())
     }
 
-    /// Models an anti-entropy exchange, which transfers the source's purge watermark, and its value
-    /// unless the destination has purged it. Returns false if a promise rejects the value.
+    /// Models an anti-entropy exchange, which transfers the source's purge watermark. It also
+    /// transfers the source's value, unless the destination has purged that value. Returns false if
+    /// a promise rejects the value.
     fn exchange(&self, at: &mut Node, source: &Node) -> bool {
         let old =
             |held: Option<Ballot>, watermark: HybridTime| held.is_some_and(|b| b.time <= watermark);
@@ -439,7 +442,8 @@ impl Plan {
         at.accepted() == source.accepted()
     }
 
-    /// Runs an identity round to resolve a difference that a promise prevents from being merged.
+    /// Runs a Paxos round that leaves the value unchanged. The round resolves a difference between
+    /// replicas when a promise blocks the merge.
     fn renew(&self, state: &mut ModelState, epoch: usize) -> Option<()> {
         let assignments = Arc::clone(&state.assignments[epoch]);
         state.renewals += 1;

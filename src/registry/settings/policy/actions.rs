@@ -1,8 +1,8 @@
 //! Names of the S3 actions on buckets and objects.
 
 /// Actions that a bucket policy may name, without the `s3:` prefix (AWS service authorization
-/// reference). The list includes actions that this release does not implement. Requests for those
-/// are rejected regardless of the policy.
+/// reference). The list includes actions that this release does not implement. Requests for
+/// unimplemented actions are rejected regardless of the policy.
 const ACTIONS: [&str; 76] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",

@@ -118,7 +118,8 @@ impl Condition {
         }
     }
 
-    /// Returns whether older nodes do not support the condition key ([`ConditionKey::is_recent`]).
+    /// Returns whether the condition key is too recent for older nodes
+    /// ([`ConditionKey::is_recent`]).
     pub(super) fn has_recent_key(&self) -> bool {
         self.condition_key.is_recent()
     }

@@ -20,7 +20,7 @@ pub enum ConditionKey {
     PrincipalArn,
     /// The type of the caller, which is `User` or `Anonymous`.
     PrincipalType,
-    /// Whether the caller is an AWS service, which is always false.
+    /// Whether the caller is an AWS service. The value is always false.
     IsAwsService,
     /// The owner ID of the bucket.
     ResourceAccount,
@@ -143,8 +143,8 @@ impl ConditionKey {
         }
     }
 
-    /// Returns whether older nodes, which may still be members during a rolling upgrade, do not
-    /// support this key.
+    /// Returns whether this key is too recent for older nodes, which may still be members during a
+    /// rolling upgrade.
     pub(super) fn is_recent(&self) -> bool {
         matches!(
             self,

@@ -32,8 +32,9 @@ pub use crate::aliases::registry_settings_policy::*;
 /// Maximum size of a policy document in bytes, which is the same as on AWS.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;
 
-/// Maximum number of tokens between two `*` wildcards, summed over all patterns of a policy. Each
-/// such token requires a search through a whole key or header, for every key in a request.
+/// Maximum number of tokens between two `*` wildcards, summed over all patterns of a policy. A
+/// token is a run of literal text, a `?` or a variable. For every object key in a request, each
+/// such token requires a search through a whole key or header.
 const MAX_SEARCHES: usize = 256;
 
 /// Supported versions of the policy language. They differ only in that the newer version supports
@@ -162,8 +163,8 @@ impl Policy {
         }
     }
 
-    /// Returns whether the policy uses a condition key that older nodes do not support, so that
-    /// they cannot parse it.
+    /// Returns whether the policy uses a condition key that older nodes do not support. Those nodes
+    /// cannot parse such a policy.
     pub(super) fn has_recent_keys(&self) -> bool {
         self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_recent_keys)
     }

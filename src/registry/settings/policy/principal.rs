@@ -18,7 +18,7 @@ pub(super) enum Principal {
     Anyone,
     /// Every credential of this account.
     Owner(String),
-    /// The credential of this account, provided that it has this name.
+    /// The credential of this account, provided that the credential has this name.
     User(String, String),
 }
 
@@ -44,8 +44,8 @@ impl Principal {
     }
 
     /// Returns whether this principal may identify `caller`. Older releases accepted policies that
-    /// identify callers by something other than a full owner ID, and the denials in those policies
-    /// must still apply.
+    /// identify callers by something other than a full owner ID. The denials in those policies must
+    /// still apply.
     pub(super) fn may_match(&self, caller: Option<CallerIdentity<'_>>) -> bool {
         let may_match = |caller: CallerIdentity<'_>, id: &str| {
             let is_short = id.len() >= SHORT_ID_LEN && caller.owner.starts_with(id);

@@ -116,7 +116,7 @@ impl Statement {
         patterns.map(Pattern::searches).chain(conditions).sum()
     }
 
-    /// Returns whether older nodes do not support one of the condition keys.
+    /// Returns whether any condition key is too recent for older nodes.
     pub(super) fn has_recent_keys(&self) -> bool {
         self.conditions.iter().any(Condition::has_recent_key)
     }
