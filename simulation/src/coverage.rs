@@ -73,6 +73,7 @@ pub const MARKS: &[&str] = &[
     "a merge combines concurrent values",
     "a new version loses a race with another",
     "a node dropped its non-owned rows",
+    "a possible orphan is checked against a quorum",
     "a promise blocks a value that another replica holds",
     "a purged row is not resurrected",
     "a quota rejects a write",

@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::blob::ObjectName;
 use crate::causality::HybridTime;
 use crate::registry::RegistryError;
 use crate::registry::settings::StorageAmount;
-use crate::types::BucketId;
+use crate::types::{BucketId, ExtentId};
 
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
@@ -27,6 +28,17 @@ pub(super) enum CatalogRequest {
     TakeLost { key: Bytes, lost: Bytes },
     /// Return how much of this bucket the node has yet to re-encode.
     Reencoding { bucket: BucketId },
+    /// Return the queried extents that the local replicas of the object records reference.
+    References { queries: Vec<ReferenceQuery> },
+}
+
+/// The extents to look for in the record of one object.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ReferenceQuery {
+    pub(super) object: ObjectName,
+    /// The replication factor of the object record.
+    pub(super) n: usize,
+    pub(super) extents: Vec<ExtentId>,
 }
 
 /// The response to a [`CatalogRequest`].
@@ -38,6 +50,7 @@ pub(super) enum CatalogReply {
     Counted { counted: Vec<ShardUsage> },
     Failed { error: RegistryError },
     Reencoding { left: StorageAmount },
+    References { extents: Vec<ExtentId> },
 }
 
 impl CatalogReply {

@@ -120,6 +120,10 @@ impl Catalog {
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
             }
+            CatalogRequest::References { queries } => {
+                let extents = self.garbage_collector().local_references(queries).await;
+                Ok(CatalogReply::References { extents })
+            }
             CatalogRequest::Lost { routing, sort } => {
                 self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }

@@ -172,6 +172,16 @@ fn requests_and_responses() {
         "catalog requests",
         &[
             CatalogRequest::PurgeFloor { partition: 7 },
+            CatalogRequest::References {
+                queries: vec![super::messages::ReferenceQuery {
+                    object: crate::blob::ObjectName {
+                        routing: bytes(b"routing"),
+                        sort: bytes(b"sort"),
+                    },
+                    n: 3,
+                    extents: vec![crate::types::ExtentId::from_bytes([7; 16])],
+                }],
+            },
             CatalogRequest::Lost { routing: bytes(b"routing"), sort: bytes(b"sort") },
             CatalogRequest::TakeLost { key: bytes(b"key"), lost: bytes(b"lost") },
         ],

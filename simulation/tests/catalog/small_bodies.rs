@@ -1,13 +1,15 @@
 //! Placement of small bodies, which spread over all nodes although their object records occupy only
 //! 16 partitions.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
-use quorate::catalog::CatalogLimits;
-use quorate::replication::Level;
+use quorate::catalog::{CatalogLimits, NewObject};
+use quorate::replication::{Level, RepairSettings};
 use quorate::types::{ByteCount, Key};
 use quorate_simulation::cluster::ClusterOptions;
 
-use super::{TestCluster, assert_object_size, put, with_options};
+use super::{ReadyBody, TestCluster, assert_object_size, put, with_options};
 
 const BODY_BYTES: usize = 2_000;
 
@@ -60,5 +62,29 @@ fn small_bodies_avoid_a_node_that_is_down() {
             let key = Key::new(format!("{number}")).unwrap();
             assert_object_size(&harness.node(2), bucket, &key, BODY_BYTES).await;
         }
+    });
+}
+
+#[test]
+fn the_orphan_scan_confirms_referenced_bodies_without_quorum_reads() {
+    const QUORUM_CHECK: &str = "a possible orphan is checked against a quorum";
+    let repair =
+        RepairSettings { interval: Duration::from_secs(20), purge_lag: Duration::from_secs(30) };
+    let options = ClusterOptions { nodes: 6, repair, ..ClusterOptions::default() };
+    with_options(options, 3, |harness| async move {
+        let (bucket, node) = (&*harness.bucket(Level::Strong).await, &*harness.node(1));
+        for number in 0..50 {
+            put(node, bucket, &format!("{number}"), BODY_BYTES).await.unwrap();
+        }
+        // The object record does not reference a part, so only a quorum check can confirm it.
+        let key = Key::new("upload".to_owned()).unwrap();
+        let uploads = node.catalog.uploads();
+        let upload = uploads.create(bucket, key.clone(), NewObject::default()).await.unwrap().0;
+        let mut body = ReadyBody::new(vec![7; 30_000]);
+        uploads.put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
+        harness.sleep(300).await;
+
+        let checks = harness.cluster.coverage().passed().get(QUORUM_CHECK).copied();
+        assert_eq!(checks, Some(3), "only the three replicas of the part need a quorum");
     });
 }

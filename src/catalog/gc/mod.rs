@@ -5,6 +5,7 @@ mod cleanup;
 mod collector;
 mod handle;
 mod key_references;
+mod known_references;
 mod lifecycle;
 mod orphans;
 mod queue;

@@ -13,9 +13,8 @@
 //!   reports the cause.
 //! - *The last reference was just dropped.* A request may still read the extent or reference it
 //!   again, so the collector waits for the read grace period.
-//! - *Nearly all extents are referenced.* The local replica of the object record confirms most of
-//!   them without a remote query. This is safe because a write that drops the local reference
-//!   queues the extent in the same batch.
+//! - *Nearly all extents are referenced.* One replica of each object record confirms most of them,
+//!   a page at a time (see [`known_references`](super::known_references)).
 //! - *The object's replicas are unreachable.* The extent is checked again in the next pass.
 //! - *The object and the extent have different replicas.* The scanner requests the watermark from
 //!   the object's replicas.
@@ -35,10 +34,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
 use crate::catalog::error::CatalogError;
-use crate::catalog::messages::{CatalogReply, CatalogRequest};
+use crate::catalog::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
 use crate::catalog::objects::load_manifest;
-use crate::catalog::row_keys::object_row_of;
-use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::ReplicationParams;
 use crate::catalog::versions::minus_clock_skew;
 use crate::causality::HybridTime;
@@ -53,7 +50,8 @@ use crate::types::ExtentId;
 
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
-use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, extents_of_object};
+use super::known_references::QUERIES_MAX;
+use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers};
 
 static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
@@ -67,7 +65,7 @@ static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLoc
 const PROGRESS_KEY: &[u8] = b"orphans_seen";
 
 /// The number of extents read per page.
-const PAGE_EXTENTS: usize = 256;
+const PAGE_EXTENTS: usize = QUERIES_MAX;
 
 /// The bounds of the base interval between passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -88,7 +86,7 @@ struct ScanProgress {
 }
 
 impl Format for ScanProgress {
-    const NAME: &'static str = "orphans' progress";
+    const NAME: &'static str = "orphan scan progress";
     const NUMBER: u16 = 1;
 }
 
@@ -140,12 +138,10 @@ impl GarbageCollector {
         let mut from = Some(Vec::new());
         while let Some(start) = from {
             let (rows, next) = self.page_of_extents(start).await?;
-            let suspects = self.suspects(rows, &mut pass).await?;
+            let mut suspects = self.suspects(rows, &mut pass).await?;
+            self.remove_referenced(&mut suspects).await;
             for (object, suspects) in suspects {
-                let suspects = self.unreferenced_locally(&object, suspects).await;
-                if suspects.is_empty() {
-                    continue;
-                }
+                probe::sometimes("a possible orphan is checked against a quorum");
                 if let Err(error) = self.queue_orphans(&object, suspects).await {
                     tracing::debug!(%error, "reference check of a possible orphan failed and will be retried");
                     pass.failed_partitions.insert(self.partition_of(&object)?);
@@ -177,9 +173,10 @@ impl GarbageCollector {
     }
 
     async fn store_progress(&self, pass: OrphanPass) -> Result<(), CatalogError> {
-        let mut progress = pass.progress;
-        progress.extend(pass.watermarks);
-        progress.retain(|partition, _| !pass.failed_partitions.contains(partition));
+        let OrphanPass { mut progress, mut watermarks, failed_partitions, .. } = pass;
+        // A partition with a failed check keeps its earlier progress, so only this pass is repeated.
+        watermarks.retain(|partition, _| !failed_partitions.contains(partition));
+        progress.extend(watermarks);
         let partitions =
             progress.into_iter().map(|(number, time)| (number.as_u32(), time)).collect();
         let stored = encode_format(&ScanProgress { partitions })?;
@@ -311,22 +308,24 @@ impl GarbageCollector {
         Ok(HybridTime::default())
     }
 
-    /// Returns the extents that the local replica of the object record does not reference.
-    async fn unreferenced_locally(
-        &self,
-        object: &ObjectName,
-        mut suspects: Vec<OrphanCandidate>,
-    ) -> Vec<OrphanCandidate> {
-        // The object records of a deleted bucket do not count as references.
-        if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
-            return suspects;
+    /// Removes the extents that one replica of their object record references.
+    async fn remove_referenced(&self, suspects: &mut BTreeMap<ObjectName, Vec<OrphanCandidate>>) {
+        if is_planted(Mutation::FreeUnasked) {
+            return;
         }
-        let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
-        let stored = self.catalog.coordinator.own_copy(&object_row_of(object), n).await;
-        let object_row = stored.and_then(|stored| decode_format::<ObjectRow>(&stored.record?).ok());
-        let referenced_extents = object_row.as_ref().map(extents_of_object).unwrap_or_default();
-        suspects.retain(|suspect| !referenced_extents.contains_key(&suspect.candidate.extent.id));
-        suspects
+        let query = |(object, suspects): (&ObjectName, &Vec<OrphanCandidate>)| ReferenceQuery {
+            object: object.clone(),
+            n: suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1),
+            extents: suspects.iter().map(|suspect| suspect.candidate.extent.id).collect(),
+        };
+        // The object records of a deleted bucket do not count as references.
+        let live = suspects.iter().filter(|(object, _)| !self.is_in_deleted_bucket(object));
+        let queries = live.map(query).collect();
+        let referenced = self.known_references(queries).await;
+        suspects.retain(|_, suspects| {
+            suspects.retain(|suspect| !referenced.contains(&suspect.candidate.extent.id));
+            !suspects.is_empty()
+        });
     }
 
     /// Queues the unreferenced extents for collection. They get a full grace period, because a
