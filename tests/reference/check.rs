@@ -17,11 +17,13 @@ use std::path::Path;
 #[track_caller]
 pub(crate) fn assert_up_to_date(path: &str, generated: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    if std::env::var_os("QUORATE_UPDATE_REFERENCE").is_some() {
+    let committed = std::fs::read_to_string(&file).unwrap_or_default();
+    // An unchanged file is not written, because the library embeds one and would be rebuilt.
+    if committed != generated && std::env::var_os("QUORATE_UPDATE_REFERENCE").is_some() {
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(&file, generated).unwrap();
+        return;
     }
-    let committed = std::fs::read_to_string(&file).unwrap_or_default();
     let equal_lines = committed.lines().zip(generated.lines()).take_while(|(a, b)| a == b).count();
     assert!(
         committed.lines().eq(generated.lines()),

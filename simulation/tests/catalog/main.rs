@@ -161,7 +161,10 @@ fn cluster_too_large_for_gossip_is_rejected_immediately() {
         let rejected = nodes[0].membership.init(441, partitions, Duration::from_secs(60)).await;
 
         let reason = rejected.unwrap_err().to_string();
-        assert_eq!(reason, "a cluster of 441 nodes is too large: gossip carries 440 members");
+        assert_eq!(
+            reason,
+            "a cluster of 441 nodes is too large: gossip supports at most 440 members"
+        );
         world.shut_down();
         cluster.clear();
     })

@@ -174,7 +174,8 @@ impl GarbageCollector {
 
     async fn store_progress(&self, pass: OrphanPass) -> Result<(), CatalogError> {
         let OrphanPass { mut progress, mut watermarks, failed_partitions, .. } = pass;
-        // A partition with a failed check keeps its earlier progress, so only this pass is repeated.
+        // A partition with a failed check keeps its earlier progress, so only this pass is
+        // repeated.
         watermarks.retain(|partition, _| !failed_partitions.contains(partition));
         progress.extend(watermarks);
         let partitions =
