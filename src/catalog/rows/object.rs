@@ -110,7 +110,7 @@ impl StoredObject {
         self.clone().into_record(key.clone(), modified)
     }
 
-    /// Works like [`StoredObject::head`], but without cloning.
+    /// Works like [`StoredObject::to_record`], but without cloning.
     fn into_record(mut self, key: Key, modified: UnixMillis) -> ObjectRecord {
         self.checksums.append(&mut self.later_checksums);
         ObjectRecord {
@@ -302,7 +302,7 @@ impl ObjectRow {
         Some(ObjectRecord { version, ..self.object.as_ref()?.to_record(key, modified) })
     }
 
-    /// Works like [`ObjectRow::head`] on an encoded row. The `version` field makes up half of a
+    /// Works like [`ObjectRow::to_record`] on an encoded row. The `version` field makes up half of a
     /// row, so only its time is decoded.
     pub(crate) fn decode_listing_entry(
         stored: &[u8],

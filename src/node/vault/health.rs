@@ -202,7 +202,7 @@ impl State {
             .insert(description, Fault { operation, error: error.clone(), expires, retried });
     }
 
-    /// Formats the worst fault as the gossip value for [`FACT`]. A fault is critical if stored
+    /// Formats the worst fault as the gossip value for [`GOSSIP_KEY`]. A fault is critical if stored
     /// objects cannot be read.
     fn gossip_value(&self) -> String {
         let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());

@@ -9,7 +9,7 @@ use crate::types::NodeId;
 
 /// The transfer of an extent's data to a replica of that extent.
 pub trait ExtentPusher: Send + Sync {
-    /// Sends the data that `record`, a row of [`TableId::Extents`], refers to. Completes when the
+    /// Sends the data that `record`, a row of the extents table, refers to. Completes when the
     /// data is on the peer's stable storage, or when it is clear that there is no data to send.
     fn push(
         &self,
