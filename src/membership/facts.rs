@@ -33,7 +33,9 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = 1;
+pub const CURRENT_REVISION: u32 = SCALING_REVISION;
+/// The feature revision that introduced self-healing, range splits, wider metadata and packs.
+pub const SCALING_REVISION: u32 = 2;
 
 /// Returns the feature revision in a node's facts.
 #[must_use]
