@@ -63,6 +63,7 @@ impl Format for FetchRow {
 /// An entry in the fetch queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FetchEntry {
+    /// The home of the extent's row.
     pub(super) partition: Partition,
     pub(super) row: RowKey,
     pub(super) extent: ExtentId,

@@ -36,7 +36,9 @@ use crate::env::{
     Clock, Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at,
 };
 use crate::membership::Liveness;
-use crate::replication::{DataPresence, ReadDetail, ReplicaSet, ReplicationError};
+use crate::replication::{
+    DataPresence, KeyIntervals, ReadDetail, ReplicaSet, ReplicationError, TableId, scan_ranges,
+};
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
 use crate::types::{ByteCount, ExtentId};
@@ -255,7 +257,7 @@ impl ExtentFetcher {
         let Ok(layout) = self.context.coordinator.layout() else {
             return Sources { epoch: Epoch::FIRST, live: 0 };
         };
-        let nodes = ReplicaSet::of(&layout, entry.partition);
+        let nodes = ReplicaSet::of(&layout, entry.row.partition_near(&layout, entry.partition));
         let is_up = |node| self.context.coordinator.peers().liveness(node) == Liveness::Up;
         let live = nodes.all().iter().fold(0, |bits, node| (bits << 1) | u64::from(is_up(*node)));
         Sources { epoch: nodes.epoch(), live }
@@ -352,10 +354,11 @@ impl ExtentFetcher {
     ) -> Result<bool, ReplicationError> {
         let context = Arc::clone(&self.context);
         let rows = self.context.coordinator.replica().rows();
+        let layout = self.context.coordinator.layout()?;
+        let ranges = KeyIntervals::of(&layout, partition, TableId::Extents).stored_ranges(b"");
         let exceeded = rows.scan_with(move |meta| {
             let mut count = 0;
-            let range = KeyRange::prefix(partition.to_be_bytes().to_vec());
-            meta.scan(Family::Fetches, &range, &mut |key, _| {
+            scan_ranges(meta, Family::Fetches, &ranges, &mut |key, _| {
                 let entry = FetchEntry::parse(key).map(|entry| entry.extent);
                 let last = |extent| context.fetch_failures.lock().get(&extent).copied();
                 let is_garbage = entry.is_some_and(|it| context.hook.stranded.is_unreferenced(it));
@@ -459,7 +462,7 @@ impl ExtentFetcher {
             if let Err(error) = self.copy_extent(&placed, &row).await {
                 tracing::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");
                 self.context.hook.stranded.track(
-                    (&entry.row, entry.partition),
+                    (&entry.row, entry.row.partition(&*self.context.coordinator.layout()?)),
                     &row,
                     BlockedOperation::Fetch,
                 );

@@ -395,7 +395,9 @@ impl Membership {
         let (disk, holder, to_install) =
             (Arc::clone(&self.env.disk), Arc::clone(&self.holder), Arc::clone(&layout));
         let saved = identity.clone();
+        let prepared = self.holder.prepare(&layout).await?;
         blocking(&self.env.tasks, move || {
+            let _prepared = prepared;
             saved.save(&disk)?;
             holder.install(to_install)
         })

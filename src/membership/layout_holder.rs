@@ -1,15 +1,29 @@
 //! The node's active layout and its durable copy.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
-use tokio::sync::watch;
+use futures_util::future::BoxFuture;
+use tokio::sync::{OwnedMutexGuard, watch};
 
 use crate::codec::{decode_format, encode_format};
 use crate::ring::{Layout, LayoutVersion};
 use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
 
 const LAYOUT_KEY: &[u8] = b"layout";
+
+/// A lock that a [`LayoutPreparer`] holds until the layout is active.
+pub(crate) type ActivationGuard = Option<OwnedMutexGuard<()>>;
+
+/// A component that must store state before a layout becomes active on this node.
+pub(crate) trait LayoutPreparer: Send + Sync {
+    /// Prepares for the change from `current` to `next`. An error prevents the activation.
+    fn prepare<'a>(
+        &'a self,
+        current: &'a Layout,
+        next: &'a Layout,
+    ) -> BoxFuture<'a, Result<ActivationGuard, StoreError>>;
+}
 
 /// The holder of the active layout. Reads are lock-free.
 pub struct LayoutHolder {
@@ -18,6 +32,7 @@ pub struct LayoutHolder {
     installed: watch::Sender<u64>,
     /// The highest layout version that any node is known to have.
     highest_known: watch::Sender<u64>,
+    preparer: OnceLock<Weak<dyn LayoutPreparer>>,
 }
 
 impl LayoutHolder {
@@ -38,13 +53,33 @@ impl LayoutHolder {
         let version = current.as_ref().map_or(0, |layout| layout.version().0);
         let (installed, _) = watch::channel(version);
         let (highest_known, _) = watch::channel(version);
-        Ok(Arc::new(Self { current: ArcSwapOption::from(current), meta, installed, highest_known }))
+        let (current, preparer) = (ArcSwapOption::from(current), OnceLock::new());
+        Ok(Arc::new(Self { current, meta, installed, highest_known, preparer }))
     }
 
     /// Returns the active layout, or `None` before `cluster init`.
     #[must_use]
     pub fn current(&self) -> Option<Arc<Layout>> {
         self.current.load_full()
+    }
+
+    /// Calls `inspect` with the active layout, which is cheaper than [`LayoutHolder::current`].
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Layout) -> T) -> Option<T> {
+        self.current.load().as_deref().map(inspect)
+    }
+
+    /// Registers the component that prepares for each new layout. Only the first call has an effect.
+    pub(crate) fn prepare_with(&self, preparer: Weak<dyn LayoutPreparer>) {
+        self.preparer.get_or_init(|| preparer);
+    }
+
+    /// Prepares for the activation of `next`. The caller must hold the result until
+    /// [`LayoutHolder::install`] returns.
+    pub(super) async fn prepare(&self, next: &Layout) -> Result<ActivationGuard, StoreError> {
+        let (Some(preparer), Some(current)) = (self.preparer.get(), self.current()) else {
+            return Ok(None);
+        };
+        preparer.upgrade().ok_or(StoreError::Stopping)?.prepare(&current, next).await
     }
 
     /// Returns a receiver for the active layout version, which is 0 before `cluster init`.

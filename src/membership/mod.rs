@@ -40,6 +40,7 @@ pub use gossip::{Gossip, Liveness, PeerState};
 pub use identity::{IDENTITY_FILE, Identity, IdentityError};
 pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
 pub use layout_holder::LayoutHolder;
+pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,

@@ -51,10 +51,10 @@ impl Visibility {
             replicas.iter().filter(|node| up.contains(node)).count()
                 >= Level::Strict.writes(replicas.len())
         };
-        let partitions = layout.partitions().get() as usize;
+        let partitions = layout.partition_count();
         let with_quorum = match missing {
             0 => partitions,
-            _ => layout.partitions().iter().filter(has_quorum).count(),
+            _ => layout.all_partitions().filter(has_quorum).count(),
         };
         Self { members: layout.members().len(), missing, partitions, with_quorum }
     }

@@ -15,6 +15,7 @@ use futures_util::future::try_join_all;
 use crate::consensus::tolerated_failures;
 use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in};
 use crate::membership::{Liveness, facts};
+use crate::reconfiguration::ReplicaAssignments;
 use crate::replication::{Outcome, QuorumStatus, RebuildProgress, ReplicaSet, ReplicationError};
 use crate::ring::{Layout, Partition};
 use crate::store::StoreError;
@@ -79,10 +80,7 @@ fn has_lost_all_replicas(
     let is_intact = |replica: &NodeId| exchanged.get(replica) == Some(&QuorumStatus::Counted);
     // During a reassignment, the former replica still has the rows, unless it was removed while it
     // was down.
-    let former = layout
-        .shift(partition)
-        .into_iter()
-        .flat_map(|reassignment| reassignment.before.iter().take(n));
+    let former = ReplicaAssignments::of(layout, partition, n).before.into_iter();
     let mut former =
         former.map(|assignment| assignment.node).filter(|it| !replica_set.is_owner(*it, n));
     replica_set.is_owner(node, n)
@@ -260,7 +258,7 @@ impl Node {
     async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let rebuild_state = &self.coordinator.replica().standings().rebuilt;
         let mut sources = BTreeSet::new();
-        for partition in layout.partitions().iter() {
+        for partition in layout.all_partitions() {
             if !rebuild_state.has(partition) {
                 sources.extend(self.repair.exchanged(partition).into_keys());
             }
@@ -295,7 +293,8 @@ impl Node {
             let replica_set = ReplicaSet::of(&layout, partition);
             let exchanged = self.repair.exchanged(partition);
             let node = self.coordinator.site().node;
-            if !has_enough_sources(replica_set.all(), node, &replication_factors, &exchanged)
+            let factors = replication_factors.iter().map(|n| replica_set.owners(*n).len());
+            if !has_enough_sources(replica_set.all(), node, &factors.collect(), &exchanged)
                 || !exchanged.keys().all(|source| synced.contains(source))
                 || self.blobs.fetcher().has_recoverable_backlog(partition).await?
             {

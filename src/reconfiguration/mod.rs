@@ -62,8 +62,10 @@
 //!   but the coordinator still purges its local replica.
 
 mod assignments;
+mod range_steps;
 mod replica_state;
 mod rules;
+mod splits;
 mod steps;
 mod vote;
 
@@ -73,6 +75,7 @@ pub use assignments::{
 pub use replica_state::{ReplicaState, ReplicaStatus};
 pub use rules::PurgeAgreement;
 pub(crate) use rules::{has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts};
+pub use splits::{SplitBuilder, SplitError};
 pub use steps::{MoveProgress, StepInput, advance, advance_with_min_length};
 pub use vote::Vote;
 

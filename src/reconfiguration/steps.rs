@@ -66,7 +66,9 @@ impl ReplicaAssignments {
     #[must_use]
     pub fn of(layout: &Layout, partition: Partition, n: usize) -> Self {
         let list = layout.preference_list(partition);
-        Self::from_replicas(list.owners(n), layout.shift(partition), n)
+        // All previous replicas of a range count, even if the range had more replicas then.
+        let previous = list.fixed_replicas().map_or(n, |_| LIST_LENGTH_MAX);
+        Self::from_replicas(list.owners(n), layout.shift(partition), previous)
     }
 
     /// Returns the assignments of the metadata voters.
@@ -107,9 +109,10 @@ pub fn advance_with_min_length(
     length_min: usize,
 ) -> Option<LayoutDraft> {
     let mut builder = NextLayoutBuilder { length_min, ..NextLayoutBuilder::from(layout, input) };
-    for partition in layout.partitions().iter() {
+    for partition in layout.ring_partitions() {
         builder.advance_partition(partition);
     }
+    builder.advance_ranges();
     builder.advance_voters();
     builder.finish_if_complete();
     builder.has_changed.then_some(builder.next)
@@ -162,18 +165,18 @@ fn remove_replica(
     replicas.iter().filter_map(place).chain(fallbacks.iter().filter(is_wanted).copied()).collect()
 }
 
-struct NextLayoutBuilder<'a> {
-    layout: &'a Layout,
-    input: &'a StepInput<'a>,
-    epoch: Epoch,
+pub(super) struct NextLayoutBuilder<'a> {
+    pub(super) layout: &'a Layout,
+    pub(super) input: &'a StepInput<'a>,
+    pub(super) epoch: Epoch,
     max_replication_factor: usize,
     /// The length below which no preference list is shortened.
     length_min: usize,
     /// Abandoned members that are still down.
-    lost: BTreeSet<NodeId>,
-    next: LayoutDraft,
-    has_changed: bool,
-    reassigned: usize,
+    pub(super) lost: BTreeSet<NodeId>,
+    pub(super) next: LayoutDraft,
+    pub(super) has_changed: bool,
+    pub(super) reassigned: usize,
 }
 
 /// A proposed replica set for one replication factor.
@@ -202,8 +205,8 @@ impl<'a> NextLayoutBuilder<'a> {
         }
     }
 
-    fn reassignments_per_step(&self) -> usize {
-        self.next.lists.len().div_ceil(REASSIGNMENT_DIVISOR)
+    pub(super) fn reassignments_per_step(&self) -> usize {
+        self.layout.partition_count().div_ceil(REASSIGNMENT_DIVISOR)
     }
 
     fn nodes_where(&self, predicate: impl Fn(&MoveProgress) -> bool) -> BTreeSet<NodeId> {
@@ -211,7 +214,7 @@ impl<'a> NextLayoutBuilder<'a> {
         matching.map(|(node, _)| *node).collect()
     }
 
-    fn progress(&self, partition: Partition) -> ReplicaProgress {
+    pub(super) fn progress(&self, partition: Partition) -> ReplicaProgress {
         ReplicaProgress {
             counting: self.nodes_where(|report| report.counting.contains(&partition)),
             settled: self.nodes_where(|report| report.settled.contains(&partition)),
@@ -257,7 +260,7 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     /// Returns the joining replicas that do not count yet.
-    fn pending_joins(&self, partition: Partition) -> impl Iterator<Item = NodeId> {
+    pub(super) fn pending_joins(&self, partition: Partition) -> impl Iterator<Item = NodeId> {
         let counting = self.progress(partition).counting;
         let assignments =
             ReplicaAssignments::of(self.layout, partition, self.max_replication_factor);
@@ -266,7 +269,7 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     /// Records the finished parts of a partition's current reassignment.
-    fn record_progress(&mut self, partition: Partition) {
+    pub(super) fn record_progress(&mut self, partition: Partition) {
         let is_over = self.is_over(partition);
         let emptied = self.nodes_where(|report| report.emptied.contains(&partition));
         let lost = &self.lost;
@@ -364,7 +367,8 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     fn set_list(&mut self, partition: Partition, next: Vec<NodeId>) {
-        if let Some(list) = self.next.lists.get_mut(partition.as_u32() as usize) {
+        let index = self.layout.ring_index(partition);
+        if let Some(list) = index.and_then(|index| self.next.lists.get_mut(index)) {
             *list = next;
             self.has_changed = true;
         }
@@ -443,7 +447,9 @@ impl<'a> NextLayoutBuilder<'a> {
             let running = next.iter().filter(|node| is_up(node)).count();
             return (running >= majority(next.len())).then_some(next);
         }
-        let wanted = members.count().min(TARGET_VOTER_COUNT);
+        // The voters must survive as many failures as the bucket with the most metadata replicas.
+        let widest = target.splits().ranges().map(|range| usize::from(range.replicas)).max();
+        let wanted = members.count().min(TARGET_VOTER_COUNT.max(widest.unwrap_or(0)));
         let wanted = if wanted.is_multiple_of(2) { wanted - 1 } else { wanted };
         let more = if current.len().is_multiple_of(2) { 1 } else { 2 };
         if current.len() >= wanted {
@@ -461,8 +467,7 @@ impl<'a> NextLayoutBuilder<'a> {
             return;
         }
         let is_at_target = |partition| {
-            let list = self.layout.preference_list(partition);
-            list.all() == target.preference_list(partition).all()
+            self.layout.preference_list(partition) == target.preference_list(partition)
                 && self.layout.shift(partition).is_none_or(Reassignment::is_over)
         };
         let stays = |member: &Member| target.member(member.node).is_some();
@@ -473,7 +478,7 @@ impl<'a> NextLayoutBuilder<'a> {
             lost.contains(&member.node) || report.is_some_and(|report| report.is_idle)
         };
         let mut leaving_members = self.layout.members().iter().filter(|member| !stays(member));
-        if self.layout.partitions().iter().all(is_at_target)
+        if self.layout.all_partitions().all(is_at_target)
             && voters.shift.before.is_empty()
             && voters.nodes.iter().all(|node| target.member(*node).is_some())
             && leaving_members.all(is_drained)

@@ -8,6 +8,12 @@ pub enum LayoutError {
     /// The partition count is not a power of two from 1 to 65,536.
     #[error("invalid partition count {0}: use a power of two from 1 to 65536")]
     PartitionCount(u32),
+    /// The ring cannot double again.
+    #[error("the number of partitions can double at most {limit} times")]
+    TooManyDoublings {
+        /// The maximum number of doublings.
+        limit: u8,
+    },
     /// All members are gateways, or there are no members.
     #[error("no member has capacity: set the capacity of at least one node above 0")]
     NoStorage,

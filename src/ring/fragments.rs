@@ -72,13 +72,13 @@ impl Layout {
         let worst = |one: Vec<usize>, other: Vec<usize>| {
             one.into_iter().zip(other).map(|(one, other)| one.max(other)).collect()
         };
-        let loads = self.partitions().iter().map(|partition| self.zone_loads(partition));
+        let loads = self.ring_partitions().map(|partition| self.zone_loads(partition));
         FragmentPlacement { zone_loads: loads.reduce(worst).unwrap_or_default() }
     }
 
     fn shortest_list(&self) -> usize {
         let length = |partition| self.preference_list(partition).all().len();
-        self.partitions().iter().map(length).min().unwrap_or(0)
+        self.ring_partitions().map(length).min().unwrap_or(0)
     }
 
     /// Returns the zone load of each prefix of the preference list of `partition`.

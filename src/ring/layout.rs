@@ -8,9 +8,11 @@ use super::error::LayoutError;
 use super::member::Member;
 use super::placement::{self, PlacementTable, VACANT};
 use super::preference::{LIST_LENGTH_MAX, PreferenceList};
+use super::range_placement::place_ranges;
 use super::rebalance::{Epoch, LayoutDraft, Reassignment, Rebalance, VoterSet};
 use super::roster::Roster;
-use super::token::{Partition, PartitionCount, Token};
+use super::splits::RangeIndex;
+use super::token::{Partition, PartitionCount};
 use crate::codec::encode_message;
 use crate::types::{ClusterId, NodeId};
 
@@ -43,6 +45,8 @@ pub struct Layout {
     cluster: ClusterId,
     version: LayoutVersion,
     partitions: PartitionCount,
+    ring_size: PartitionCount,
+    range_index: RangeIndex,
     members: Vec<Member>,
     // The concatenated preference lists, as indexes into `members`. During a rebalance, shorter
     // lists are padded with `VACANT`.
@@ -66,7 +70,8 @@ impl Layout {
         let members = sort_and_validate_members(members)?;
         let roster = Roster::of(&members);
         let table = placement::place(&roster, partitions, None);
-        Self::from_table(cluster, LayoutVersion(1), partitions, members, &roster, table)
+        let lists = Lists::of(&roster, table, Rebalance::default())?;
+        Self::from_parts(cluster, LayoutVersion(1), partitions, members, lists)
     }
 
     /// Computes the next layout for a new set of members. Placement keeps existing assignments
@@ -80,9 +85,10 @@ impl Layout {
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
         let members = sort_and_validate_members(members)?;
         let roster = Roster::of(&members);
-        let table = placement::place(&roster, self.partitions, Some(self.table_for(&roster)));
-        let version = LayoutVersion(version);
-        Self::from_table(self.cluster, version, self.partitions, members, &roster, table)
+        let table = placement::place(&roster, self.ring_size, Some(self.table_for(&roster)));
+        let splits = place_ranges(&roster, self.splits());
+        let lists = Lists::of(&roster, table, Rebalance { splits, ..Rebalance::default() })?;
+        Self::from_parts(self.cluster, LayoutVersion(version), self.partitions, members, lists)
     }
 
     /// Builds the next layout version from the given contents, without running placement.
@@ -169,10 +175,21 @@ impl Layout {
         self.version
     }
 
-    /// Returns the number of partitions, which is the same in all versions.
+    /// Returns the number of partitions on the initial ring, which is the same in all versions. Use
+    /// [`Layout::all_partitions`] to visit the current partitions.
     #[must_use]
     pub const fn partitions(&self) -> PartitionCount {
         self.partitions
+    }
+
+    /// Returns the current number of ring partitions.
+    #[must_use]
+    pub const fn ring_size(&self) -> PartitionCount {
+        self.ring_size
+    }
+
+    pub(super) const fn range_index(&self) -> &RangeIndex {
+        &self.range_index
     }
 
     /// Returns all members, including gateways, sorted by node ID.
@@ -194,16 +211,13 @@ impl Layout {
         self.members.iter().filter(|member| member.capacity.owns()).count()
     }
 
-    /// Returns the partition of a routing key.
-    #[must_use]
-    pub fn partition_of(&self, routing_key: &[u8]) -> Partition {
-        self.partitions.partition_of(Token::of(routing_key))
-    }
-
     /// Returns the replicas and fallback nodes of a partition. The list is empty if the partition
     /// does not exist.
     #[must_use]
     pub fn preference_list(&self, partition: Partition) -> PreferenceList {
+        if let Some(range) = self.range(partition) {
+            return range.preference_list();
+        }
         let row = self.row(partition);
         PreferenceList::new(row.iter().map(|index| self.members[usize::from(*index)].node))
     }
@@ -211,7 +225,10 @@ impl Layout {
     /// Returns the partitions that `node` stores at replication factor `n`, in ascending order.
     pub fn owned_by(&self, node: NodeId, n: usize) -> impl Iterator<Item = Partition> + '_ {
         let index = self.members.binary_search_by_key(&node, |member| member.node).ok();
-        self.partitions.iter().filter(move |partition| {
+        self.all_partitions().filter(move |partition| {
+            if let Some(range) = self.range(*partition) {
+                return range.replica_nodes().contains(&node);
+            }
             let replicas = self.row(*partition).iter().take(n);
             index.is_some_and(|index| {
                 replicas.map(|replica| usize::from(*replica)).any(|o| o == index)
@@ -237,7 +254,7 @@ impl Layout {
         let list = |partition| self.preference_list(partition).all().to_vec();
         LayoutDraft {
             members: self.members().to_vec(),
-            lists: self.partitions().iter().map(list).collect(),
+            lists: self.ring_partitions().map(list).collect(),
             // Record the voters explicitly. Otherwise, a new member could become a voter by
             // default.
             course: Rebalance { deciders: Some(self.deciders()), ..self.course().clone() },
@@ -251,7 +268,8 @@ impl Layout {
 
     /// Returns one preference list, as indexes into the members.
     pub(super) fn row(&self, partition: Partition) -> &[u16] {
-        let start = partition.0 as usize * self.list_length;
+        let Some(index) = self.ring_index(partition) else { return &[] };
+        let start = index * self.list_length;
         trim_vacant(self.lists.get(start..start + self.list_length).unwrap_or(&[]))
     }
 
@@ -283,14 +301,16 @@ impl Layout {
     ) -> Result<Self, LayoutError> {
         let members = sort_and_validate_members(members)?;
         let storage = members.iter().filter(|member| member.capacity.owns()).count();
+        let ring_size = rebalance.splits.ring_size(partitions)?;
+        let range_index = rebalance.splits.validate(partitions, &members)?;
         let list_length = match rebalance == Rebalance::default() {
             true => storage.min(LIST_LENGTH_MAX),
-            false => lists.len() / partitions.get() as usize,
+            false => lists.len() / ring_size.get() as usize,
         };
         if version.0 == 0 {
             return Err(LayoutError::Unsound("layout versions start at 1"));
         }
-        let has_expected_length = lists.len() == list_length * partitions.get() as usize;
+        let has_expected_length = lists.len() == list_length * ring_size.get() as usize;
         if !has_expected_length || !(1..=LIST_LENGTH_MAX).contains(&list_length) {
             return Err(LayoutError::Unsound("its preference lists have the wrong length"));
         }
@@ -298,6 +318,8 @@ impl Layout {
             cluster,
             version,
             partitions,
+            ring_size,
+            range_index,
             members,
             lists,
             list_length,
@@ -331,25 +353,6 @@ impl Layout {
         Ok(())
     }
 
-    fn from_table(
-        cluster: ClusterId,
-        version: LayoutVersion,
-        partitions: PartitionCount,
-        members: Vec<Member>,
-        roster: &Roster,
-        table: PlacementTable,
-    ) -> Result<Self, LayoutError> {
-        let mut cells = table.into_cells();
-        for cell in &mut cells {
-            if *cell == VACANT {
-                return Err(LayoutError::Unsound("placement left a slot vacant"));
-            }
-            *cell = roster.member_index(*cell);
-        }
-        let rebalance = Rebalance::default();
-        Self::from_parts(cluster, version, partitions, members, Lists { cells, rebalance })
-    }
-
     /// Translates this layout's lists into the ranks of `roster`. Slots of nodes that are not in
     /// `roster` become vacant.
     fn table_for(&self, roster: &Roster) -> PlacementTable {
@@ -358,10 +361,10 @@ impl Layout {
             .iter()
             .map(|member| roster.rank_of(member.node).unwrap_or(VACANT))
             .collect();
-        let mut table = PlacementTable::vacant(self.partitions.get(), self.list_length);
-        for partition in self.partitions.iter() {
-            for (slot, index) in self.row(partition).iter().enumerate() {
-                *table.slot_mut(partition.0, slot) = ranks[usize::from(*index)];
+        let mut table = PlacementTable::vacant(self.ring_size.get(), self.list_length);
+        for (row, indexes) in (0..).zip(self.rows()) {
+            for (slot, index) in indexes.iter().enumerate() {
+                *table.slot_mut(row, slot) = ranks[usize::from(*index)];
             }
         }
         table
@@ -405,7 +408,7 @@ impl fmt::Debug for Layout {
         f.debug_struct("Layout")
             .field("cluster", &self.cluster)
             .field("version", &self.version.0)
-            .field("partitions", &self.partitions.get())
+            .field("partitions", &self.partition_count())
             .field("members", &self.members.len())
             .field("digest", &hex::encode(self.digest))
             .finish_non_exhaustive()
@@ -416,6 +419,24 @@ impl fmt::Debug for Layout {
 pub(super) struct Lists {
     pub(super) cells: Vec<u16>,
     pub(super) rebalance: Rebalance,
+}
+
+impl Lists {
+    /// Converts a placement table from ranks to member indexes.
+    fn of(
+        roster: &Roster,
+        table: PlacementTable,
+        rebalance: Rebalance,
+    ) -> Result<Self, LayoutError> {
+        let mut cells = table.into_cells();
+        for cell in &mut cells {
+            if *cell == VACANT {
+                return Err(LayoutError::Unsound("placement left a slot vacant"));
+            }
+            *cell = roster.member_index(*cell);
+        }
+        Ok(Self { cells, rebalance })
+    }
 }
 
 /// Returns a preference list without its trailing vacant slots.

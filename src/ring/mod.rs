@@ -4,7 +4,7 @@
 //! A routing key hashes to a [`Token`], and the token's top bits select a [`Partition`]. The
 //! [`Layout`] holds one [`PreferenceList`] per partition, with the replicas first and the fallback
 //! nodes after them. One node computes a layout and sends it to the others, which never recompute
-//! it.
+//! it. [`Splits`] subdivide the initial partitions as the cluster and its buckets grow.
 //!
 //! # Invariants
 //! 1. The nodes of a preference list are distinct and have nonzero capacity, so gateways store no
@@ -24,16 +24,19 @@ mod encoding;
 mod error;
 mod fragments;
 mod layout;
+mod lookup;
 mod member;
 mod move_chains;
 mod movement;
 mod placement;
 mod preference;
+mod range_placement;
 mod rebalance;
 mod replica_placement;
 mod report;
 mod roster;
 mod share;
+mod splits;
 mod tail;
 mod token;
 mod vnodes;
@@ -44,6 +47,7 @@ mod property_tests;
 pub use error::LayoutError;
 pub use fragments::FragmentPlacement;
 pub use layout::{Layout, LayoutVersion, MEMBERS_MAX, METADATA_VOTERS_MAX};
+pub use lookup::{BoundsChanges, Descent, PartitionBounds};
 pub use member::{Capacity, Member};
 pub use movement::Movement;
 pub use preference::{LIST_LENGTH_MAX, PreferenceList};
@@ -52,6 +56,7 @@ pub use rebalance::{
     VoterSet,
 };
 pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
+pub use splits::{RANGES_MAX, ShardRange, ShardSegment, SplitShard, Splits, is_valid_boundary};
 pub use token::{Partition, PartitionCount, Token};
 
 #[doc(hidden)]

@@ -25,12 +25,12 @@ impl Layout {
     /// replica counts as moved.
     #[must_use]
     pub fn movement(&self, to: &Self, n: usize) -> Movement {
-        if self.partitions() != to.partitions() {
+        if self.partitions() != to.partitions() || self.ring_size() != to.ring_size() {
             let replicas = to.loads(n).iter().sum();
             return Movement { moved: replicas, minimum: replicas };
         }
         let mut moved = 0;
-        for partition in to.partitions().iter() {
+        for partition in to.ring_partitions() {
             let (before, after) = (self.preference_list(partition), to.preference_list(partition));
             moved += after.owners(n).iter().filter(|node| !before.is_owner(**node, n)).count();
         }
@@ -42,7 +42,7 @@ impl Layout {
     /// node keeps as many as its upper bound allows.
     fn movement_minimum(&self, to: &Self, n: usize) -> usize {
         let roster = Roster::of(to.members());
-        let shares = FairShares::new(&roster, to.partitions().get(), n);
+        let shares = FairShares::new(&roster, to.ring_size().get(), n);
         let (before, after) = (self.loads(n), to.loads(n));
         let total: usize = after.iter().sum();
         let load_before = |node| {

@@ -9,7 +9,7 @@ use super::preference::LIST_LENGTH_MAX;
 use super::replica_placement::{self, BALANCED_SLOTS};
 use super::roster::{Rank, Roster};
 use super::tail;
-use super::token::PartitionCount;
+use super::token::{PartitionCount, Token};
 
 /// The marker for an unassigned slot. `MEMBERS_MAX` keeps every real rank (index of a storage node)
 /// below this value.
@@ -73,15 +73,24 @@ pub(super) fn place(
     partitions: PartitionCount,
     previous: Option<PlacementTable>,
 ) -> PlacementTable {
+    let tokens: Vec<Token> = partitions.iter().map(|it| partitions.start_of(it)).collect();
+    let previous = previous.unwrap_or_else(|| PlacementTable::vacant(partitions.get(), 1));
+    place_rows(roster, &tokens, previous, LIST_LENGTH_MAX)
+}
+
+/// Places one row of up to `width` nodes for each token, changing `previous` as little as possible.
+/// A row prefers the nodes that follow its token on the ring.
+pub(super) fn place_rows(
+    roster: &Roster,
+    tokens: &[Token],
+    previous: PlacementTable,
+    width: usize,
+) -> PlacementTable {
     let ring = roster.vnode_ring();
-    let walk = |partition| ring.walk(partitions.start_of(partition), WALK_LENGTH);
-    let input = PlacementInput {
-        roster,
-        walks: partitions.iter().map(walk).collect(),
-        previous: previous.unwrap_or_else(|| PlacementTable::vacant(partitions.get(), 1)),
-    };
-    let width = roster.len().min(LIST_LENGTH_MAX);
-    let mut table = PlacementTable::vacant(partitions.get(), width);
+    let walks = tokens.iter().map(|token| ring.walk(*token, WALK_LENGTH)).collect();
+    let input = PlacementInput { roster, walks, previous };
+    let width = width.min(roster.len()).min(LIST_LENGTH_MAX);
+    let mut table = PlacementTable::vacant(tokens.len() as u32, width);
     replica_placement::place(&input, &mut table);
     for slot in BALANCED_SLOTS.min(width)..width {
         tail::place(&input, &mut table, slot);

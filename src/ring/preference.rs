@@ -9,18 +9,22 @@ pub const LIST_LENGTH_MAX: usize = 20;
 /// The nodes of a partition in order of preference. At replication factor `n`, the first `n` are
 /// the replicas and the rest are fallback nodes.
 ///
+/// The list of a shard range has a fixed number of replicas, which overrides `n` in all methods.
+///
 /// The list is empty only for a partition that does not exist in the layout.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PreferenceList {
     nodes: [NodeId; LIST_LENGTH_MAX],
     length: usize,
+    fixed_replicas: Option<u8>,
 }
 
 impl PreferenceList {
     /// Creates a list from the first [`LIST_LENGTH_MAX`] of these nodes.
     #[must_use]
     pub fn new(ids: impl Iterator<Item = NodeId>) -> Self {
-        let mut list = Self { nodes: [NodeId::from_bytes([0; 16]); LIST_LENGTH_MAX], length: 0 };
+        let nodes = [NodeId::from_bytes([0; 16]); LIST_LENGTH_MAX];
+        let mut list = Self { nodes, length: 0, fixed_replicas: None };
         for (slot, id) in list.nodes.iter_mut().zip(ids) {
             *slot = id;
             list.length += 1;
@@ -28,17 +32,34 @@ impl PreferenceList {
         list
     }
 
+    /// Returns the list with a fixed number of replicas.
+    #[must_use]
+    pub const fn with_replicas(mut self, replicas: u8) -> Self {
+        self.fixed_replicas = Some(replicas);
+        self
+    }
+
+    /// Returns the number of replicas if it does not depend on the replication factor.
+    #[must_use]
+    pub fn fixed_replicas(&self) -> Option<usize> {
+        self.fixed_replicas.map(usize::from)
+    }
+
+    fn replica_count(&self, n: usize) -> usize {
+        self.fixed_replicas().unwrap_or(n).min(self.length)
+    }
+
     /// Returns the replicas at replication factor `n`: the first `n` nodes, or all nodes if the
     /// list is shorter.
     #[must_use]
     pub fn owners(&self, n: usize) -> &[NodeId] {
-        &self.nodes[..n.min(self.length)]
+        &self.nodes[..self.replica_count(n)]
     }
 
     /// Returns the fallback nodes at replication factor `n`, in order of preference.
     #[must_use]
     pub fn fallbacks(&self, n: usize) -> &[NodeId] {
-        &self.nodes[n.min(self.length)..self.length]
+        &self.nodes[self.replica_count(n)..self.length]
     }
 
     /// Returns the replicas followed by the fallback nodes.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, LayoutVersion};
 use super::member::Member;
+use super::splits::Splits;
 use super::token::Partition;
 use crate::types::NodeId;
 
@@ -179,6 +180,9 @@ pub struct Rebalance {
     /// The most recently committed plans, oldest first.
     #[serde(rename = "h", default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<CommittedPlan>,
+    /// The ring doublings and shard ranges.
+    #[serde(rename = "r", default, skip_serializing_if = "Splits::is_default")]
+    pub splits: Splits,
 }
 
 /// The contents of the next layout version, before validation.
@@ -186,7 +190,7 @@ pub struct Rebalance {
 pub struct LayoutDraft {
     /// All members, including gateways.
     pub members: Vec<Member>,
-    /// The preference list of each partition: replicas first, then fallback nodes.
+    /// The preference list of each ring partition, in the order of [`Layout::ring_partitions`].
     pub lists: Vec<Vec<NodeId>>,
     /// The rebalance state.
     pub course: Rebalance,

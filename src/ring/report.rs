@@ -69,7 +69,7 @@ impl Layout {
     pub fn report(&self) -> LayoutReport {
         let n = DEFAULT_REPLICATION_FACTOR;
         let (roster, loads, scatter) = (Roster::of(self.members()), self.loads(n), self.scatter(n));
-        let shares = FairShares::new(&roster, self.partitions().get(), n);
+        let shares = FairShares::new(&roster, self.ring_size().get(), n);
         let node = |(index, member): (usize, &super::Member)| NodeReport {
             node: member.node,
             zone: member.zone.clone(),
@@ -80,7 +80,7 @@ impl Layout {
         };
         LayoutReport {
             version: self.version(),
-            partitions: self.partitions().get(),
+            partitions: self.ring_size().get(),
             nodes: self.members().iter().enumerate().map(node).collect(),
             copies: (1..=n.min(self.list_length())).map(|n| self.copies_report(n)).collect(),
         }
@@ -92,13 +92,13 @@ impl Layout {
     pub fn copies_report(&self, n: usize) -> ReplicationFactorReport {
         let n = n.clamp(1, self.list_length());
         let roster = Roster::of(self.members());
-        let shares = FairShares::new(&roster, self.partitions().get(), n);
+        let shares = FairShares::new(&roster, self.ring_size().get(), n);
         let (loads, scatter) = (self.loads(n), self.scatter(n));
         let load = |rank| loads[usize::from(roster.member_index(rank))];
         let utilization = |rank| load(rank) as f64 / shares.fair(rank).max(1.0);
         let fits = |rank| {
             let load = load(rank).max(1) as f64;
-            f64::from(roster.capacity(rank)) * f64::from(self.partitions().get()) / load
+            f64::from(roster.capacity(rank)) * f64::from(self.ring_size().get()) / load
         };
         let width = |rank| scatter[usize::from(roster.member_index(rank))];
         ReplicationFactorReport {

@@ -83,6 +83,11 @@ impl Roster {
         self.member_indexes[usize::from(rank)]
     }
 
+    /// Returns the node with this rank.
+    pub(super) fn node(&self, rank: Rank) -> Option<NodeId> {
+        self.nodes.get(usize::from(rank)).copied()
+    }
+
     /// Returns the rank of a node, or `None` if it is not a storage node of this roster.
     pub(super) fn rank_of(&self, node: NodeId) -> Option<Rank> {
         self.nodes.binary_search(&node).ok().map(|rank| rank as Rank)
@@ -102,7 +107,7 @@ impl Roster {
     }
 
     /// Returns a node-specific permutation of the partitions, so that different nodes try to take
-    /// over different partitions. `partitions` must be a power of two.
+    /// over different partitions.
     pub(super) fn partition_order(
         &self,
         rank: Rank,
@@ -111,7 +116,9 @@ impl Roster {
         let seed = super::token::Token::of(self.nodes[usize::from(rank)].as_bytes()).0;
         // An odd stride visits every residue modulo a power of two.
         let (start, stride) = (seed as u32, (seed >> 32) as u32 | 1);
-        (0..partitions)
-            .map(move |step| start.wrapping_add(step.wrapping_mul(stride)) & (partitions - 1))
+        let modulus = partitions.next_power_of_two();
+        (0..modulus)
+            .map(move |step| start.wrapping_add(step.wrapping_mul(stride)) & (modulus - 1))
+            .filter(move |partition| *partition < partitions)
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::error::LayoutError;
+use super::splits::FIRST_RANGE_SERIAL;
 
 /// A position on the ring: the murmur3 hash (x64, 128 bits, seed 0) of a routing key.
 ///
@@ -28,8 +29,11 @@ impl fmt::Debug for Token {
     }
 }
 
-/// One token range of the ring. Replication, Merkle trees, data transfer and verification all work
-/// per partition.
+/// The unit of replication, Merkle trees, data transfer and verification. It is a token range of the
+/// initial ring, or a part of one that a [split](super::splits) created.
+///
+/// The low 16 bits of the number are the partition's home, and the high 16 bits are its serial
+/// number within that home. The partitions of the initial ring have serial number 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Partition(pub u32);
@@ -39,6 +43,32 @@ impl Partition {
     #[must_use]
     pub const fn as_u32(self) -> u32 {
         self.0
+    }
+
+    /// Returns the partition with this serial number in `home`.
+    #[must_use]
+    pub const fn in_home(home: Self, serial: u16) -> Self {
+        Self(((serial as u32) << 16) | home.home().0)
+    }
+
+    /// Returns the partition of the initial ring that contains this partition. Rows are stored under
+    /// the number of their home.
+    #[must_use]
+    pub const fn home(self) -> Self {
+        Self(self.0 & 0xffff)
+    }
+
+    /// Returns the partition's serial number within its home.
+    #[must_use]
+    pub const fn serial(self) -> u16 {
+        (self.0 >> 16) as u16
+    }
+
+    /// Returns whether this is a range of an index shard, as opposed to a ring partition. The
+    /// highest serial number is reserved.
+    #[must_use]
+    pub const fn is_range(self) -> bool {
+        self.serial() >= FIRST_RANGE_SERIAL && self.serial() < u16::MAX
     }
 
     /// Encodes the partition number as a key prefix. Big-endian encoding makes byte order match
@@ -67,7 +97,7 @@ impl fmt::Display for Partition {
     }
 }
 
-/// The number of partitions in a cluster: a power of two from 1 to 65,536, fixed at initialization.
+/// The number of partitions on a ring: a power of two from 1 to 65,536.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct PartitionCount(u32);

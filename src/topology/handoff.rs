@@ -150,7 +150,7 @@ impl Topology {
         if swept.is_some_and(|it| it.plan == last_plan(layout) && is_fresh(it)) {
             return Ok(true);
         }
-        if is_leaving && layout.partitions().iter().any(|it| self.is_replica(layout, it)) {
+        if is_leaving && layout.all_partitions().any(|it| self.is_replica(layout, it)) {
             return Ok(false);
         }
         if (!is_leaving && now.since(since) < LATE_WRITE_GRACE_PERIOD)
@@ -178,7 +178,7 @@ impl Topology {
     async fn hand_off_all(&self, layout: &Layout) -> Result<usize, ReplicationError> {
         let mut remaining = 0;
         for partition in
-            layout.partitions().iter().filter(|it| !self.is_current_or_future_replica(layout, *it))
+            layout.all_partitions().filter(|it| !self.is_current_or_future_replica(layout, *it))
         {
             remaining += self.repair.hand_on(partition).await?;
         }

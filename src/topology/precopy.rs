@@ -113,7 +113,7 @@ impl Topology {
         let target = layout.course().goal.as_deref();
         target
             .into_iter()
-            .flat_map(|target| target.partitions().iter().map(move |it| (target, it)))
+            .flat_map(|target| target.all_partitions().map(move |it| (target, it)))
             .filter_map(move |(target, partition)| {
                 let (current, future) =
                     (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));

@@ -266,7 +266,7 @@ impl Topology {
             replicas(layout) != replicas(target)
                 || layout.shift(*partition).is_some_and(|reassignment| !reassignment.is_over())
         };
-        layout.partitions().iter().filter(is_unfinished).collect()
+        layout.all_partitions().filter(is_unfinished).collect()
     }
 
     /// Returns the number of partitions that have not finished moving.

@@ -109,7 +109,7 @@ pub(super) fn reduced_redundancy(layout: &Layout, target: &Layout) -> Vec<String
 /// Returns whether a node may hold acknowledged data. A gateway does not, nor does a new node
 /// before its first assignment.
 pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
-    layout.partitions().iter().any(|partition| {
+    layout.all_partitions().any(|partition| {
         ReplicaSet::of(layout, partition).may_hold(node)
             || layout.shift(partition).is_some_and(|shift| shift.leaving.contains(&node))
     })

@@ -45,7 +45,7 @@ impl Topology {
         let (me, now) = (self.me(), self.coordinator.site().clock.monotonic());
         let status = self.coordinator.replica().standings();
         let mut uncounted: BTreeSet<Partition> =
-            layout.partitions().iter().filter(|it| !status.rebuilt.has(*it)).collect();
+            layout.all_partitions().filter(|it| !status.rebuilt.has(*it)).collect();
         let mut state = self.state.lock();
         let known = std::mem::take(&mut state.joining_since);
         for (partition, reassignment, node) in joins(layout) {
@@ -70,7 +70,7 @@ impl Topology {
             partitions.extend(self.lacks_a_source(reassignment).then_some(partition));
         }
         for node in self.rebuilding_nodes() {
-            estimate.insert(node, layout.partitions().iter().collect());
+            estimate.insert(node, layout.all_partitions().collect());
         }
         estimate.retain(|node, _| self.is_up(*node) && layout.member(*node).is_some());
         estimate

@@ -327,7 +327,7 @@ impl GarbageCollector {
                 continue;
             }
             let n = usize::from(row.n).max(1);
-            let partition = layout.partition_of(&name.object.routing);
+            let partition = layout.partition_of_key(&name.object.routing, &name.object.sort);
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
             let (rank, mut is_replica_down) = self.rank_among_replicas(&plan);
             // A joining replica, or a former replica that has not finished its handoff, may hold an
@@ -549,7 +549,7 @@ impl GarbageCollector {
         &self,
         object: &ObjectName,
     ) -> Result<Partition, CatalogError> {
-        Ok(self.catalog.coordinator.layout()?.partition_of(&object.routing))
+        Ok(self.catalog.coordinator.layout()?.partition_of_key(&object.routing, &object.sort))
     }
 }
 

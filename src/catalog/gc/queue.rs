@@ -139,7 +139,7 @@ impl GcEntryKey {
     pub(in crate::catalog) fn key(&self) -> Bytes {
         let ObjectName { routing, sort } = &self.object;
         let mut key = BytesMut::with_capacity(24 + routing.len() + sort.len());
-        key.put_u32(self.partition.as_u32());
+        key.put_u32(self.partition.home().as_u32());
         key.put_u16(u16::try_from(routing.len()).unwrap_or(u16::MAX));
         key.put_slice(routing);
         key.put_u16(u16::try_from(sort.len()).unwrap_or(u16::MAX));

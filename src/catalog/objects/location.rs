@@ -51,7 +51,7 @@ impl Catalog {
     ) -> Result<KeyLocation, CatalogError> {
         let row = object_row(bucket, key);
         let layout = self.coordinator.layout()?;
-        let partition = layout.partition_of(&row.routing);
+        let partition = row.partition(&layout);
         let n = usize::from(bucket.n);
         let replicas = self
             .coordinator

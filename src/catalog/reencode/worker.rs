@@ -470,7 +470,7 @@ fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
         let nodes = replica_set.owners(LIST_LENGTH_MAX);
         nodes.iter().position(|node| !up.contains(node)).unwrap_or(LIST_LENGTH_MAX)
     };
-    let mut widths: Vec<usize> = layout.partitions().iter().map(width).collect();
+    let mut widths: Vec<usize> = layout.ring_partitions().map(width).collect();
     widths.sort_unstable_by(|one, other| other.cmp(one));
     widths.get(widths.len() / PARTITIONS_PER_USABLE).copied().unwrap_or(0)
 }

@@ -80,6 +80,21 @@ impl Level {
         self.reads(replicas) + self.writes(replicas) > replicas
     }
 
+    /// Returns the level for a row that has `replicas` replicas although its replication factor is
+    /// `n`. Explicit quorum sizes grow in proportion, so that quorums that overlap at `n` replicas
+    /// still overlap. A quorum of one stays one, because it overlaps only with all replicas.
+    #[must_use]
+    pub fn widened(self, n: usize, replicas: usize) -> Self {
+        let scale = |size: u8| match size {
+            1 => 1,
+            _ => u8::try_from((usize::from(size) * replicas).div_ceil(n.max(1))).unwrap_or(u8::MAX),
+        };
+        match self {
+            Self::Numbers { r, w } if replicas > n => Self::Numbers { r: scale(r), w: scale(w) },
+            level => level,
+        }
+    }
+
     /// Returns a level with the same write quorum and the read quorum `r`.
     #[must_use]
     pub fn with_reads(self, r: u8, replicas: usize) -> Self {

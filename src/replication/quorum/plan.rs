@@ -78,6 +78,7 @@ impl ReplicaPlan {
         }
         let sloppy = level.is_sloppy() || is_planted(Mutation::FallbackInQuorum);
         let fallbacks = if sloppy { keepers.fallbacks(n).to_vec() } else { Vec::new() };
+        let level = if partition.is_range() { level.widened(n, owners.len()) } else { level };
         let n = u8::try_from(n).unwrap_or(u8::MAX);
         Ok(Self { keepers, partition, n, level, owners, fallbacks })
     }

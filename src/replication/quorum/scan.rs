@@ -1,5 +1,6 @@
 //! Ordered quorum scans over one or more slices. A slice is the range of rows under one routing
-//! key, and multiple slices are merged into one order.
+//! key, and multiple slices are merged into one order. The slice of a split shard is read from one
+//! range after the other.
 //!
 //! The coordinator requests a fraction of the page from each slice, and requests more from slices
 //! that run out. For each slice, one replica sends records and the rest of the quorum sends
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 
+use crate::env::probe;
 use crate::env::{deadline_in, timeout_at};
 use crate::membership::Liveness;
 use crate::replication::quorum::level::{Level, ServiceLevel};
@@ -19,10 +21,10 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::message::{
     ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest, ScanVisibility, SliceRequest,
 };
-use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::row_key::{RowKey, partition_in};
 use crate::replication::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices};
 use crate::replication::replica::table::TableId;
-use crate::ring::Epoch;
+use crate::ring::{Epoch, Layout};
 use crate::store::next_prefix;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
@@ -203,12 +205,11 @@ impl PageScan<'_> {
         let layout = self.coordinator.layout()?;
         let mut slices = Vec::with_capacity(query.slices.len());
         for routing in &query.slices {
-            let partition = layout.partition_of(routing);
-            let plan = ReplicaPlan::for_partition(&layout, partition, query.n, query.level)?;
+            let from = query.from.clone().max(query.prefix.clone());
             slices.push(Slice {
                 routing: routing.clone(),
-                plan,
-                progress: SliceProgress::starting_at(query.from.clone().max(query.prefix.clone())),
+                plan: self.plan_at(&layout, routing, &from)?,
+                progress: SliceProgress::starting_at(from),
                 unavailable: BTreeSet::new(),
                 run_mismatches: 0,
             });
@@ -223,10 +224,37 @@ impl PageScan<'_> {
             if behind.is_empty() {
                 break;
             }
+            for &index in &behind {
+                self.follow_ranges(&layout, &mut slices[index])?;
+            }
             served.degraded |= self.extend(&mut slices, &behind, limit).await?;
         }
         let progress = slices.into_iter().map(|slice| slice.progress).collect();
         Ok(page(progress, query.max, served))
+    }
+
+    /// Returns the plan for the partition that stores the sort key `from`.
+    fn plan_at(
+        &self,
+        layout: &Layout,
+        routing: &[u8],
+        from: &[u8],
+    ) -> Result<ReplicaPlan, ReplicationError> {
+        let partition = partition_in(layout, self.query.table, routing, from);
+        ReplicaPlan::for_partition(layout, partition, self.query.n, self.query.level)
+    }
+
+    /// Switches a slice to the replicas of the range that its scan has reached.
+    fn follow_ranges(&self, layout: &Layout, slice: &mut Slice) -> Result<(), ReplicationError> {
+        if let Some(from) = slice.progress.from.as_ref().filter(|_| slice.plan.partition.is_range())
+        {
+            let plan = self.plan_at(layout, &slice.routing, from)?;
+            if plan.partition != slice.plan.partition {
+                probe::sometimes("a scan continues in the next range");
+                (slice.plan, slice.unavailable) = (plan, BTreeSet::new());
+            }
+        }
+        Ok(())
     }
 
     /// Fetches and resolves the next rows of the slices in `behind`. Returns whether service was

@@ -1,11 +1,13 @@
 //! Handlers for the requests that coordinators send to this node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::codec::{decode_message, encode_message};
 use crate::env::probe;
 use crate::net::{HandlerError, Message};
-use crate::ring::{Epoch, Partition};
+use crate::ring::{Epoch, Layout, Partition};
 use crate::store::StoreError;
 use crate::types::NodeId;
 
@@ -14,14 +16,16 @@ use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::digest::optional_digest;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, WritePurpose};
+use crate::replication::replica::key_intervals::end_of_segment;
 use crate::replication::replica::local::WriteResult;
 use crate::replication::replica::message::{
     HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
 };
 use crate::replication::replica::mode::ReplicationMode;
 use crate::replication::replica::replica_set::ReplicaSet;
-use crate::replication::replica::row_key::{RowKey, partition_in};
+use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::scan_codec::{SliceRows, encode_slices};
+use crate::replication::replica::slice_scan::SliceLocation;
 use crate::replication::replica::table::TableId;
 use crate::replication::replica::version::Version;
 use crate::replication::replica::votes::acceptor::VoteRequest;
@@ -60,7 +64,7 @@ impl QuorumCoordinator {
         Ok(match request {
             ReplicaRequest::Write { layout, row, n, purpose, record } => {
                 let row = row.key();
-                match self.locate(layout, row.table, &row.routing) {
+                match self.locate(layout, &row) {
                     Err(reply) => (reply, Bytes::new()),
                     Ok((partition, _)) => {
                         let (record, inline, epoch) = (&record, &attachment, Some(Epoch(layout)));
@@ -75,14 +79,14 @@ impl QuorumCoordinator {
             }
             ReplicaRequest::Read { layout, row, want } => {
                 let row = row.key();
-                match self.locate(layout, row.table, &row.routing) {
+                match self.locate(layout, &row) {
                     Err(reply) => (reply, Bytes::new()),
                     Ok((partition, _)) => self.read_reply(&row, partition, want).await,
                 }
             }
             ReplicaRequest::Rescue { layout, row } => {
                 let row = row.key();
-                match self.locate(layout, row.table, &row.routing) {
+                match self.locate(layout, &row) {
                     Err(reply) => (reply, Bytes::new()),
                     Ok((partition, _)) => {
                         self.local_row_reply(&row, partition, ReadDetail::RecordAndBytes).await
@@ -177,7 +181,7 @@ impl QuorumCoordinator {
             }
             let (inline, record, n) = (bytes.split_to(length), handoff_row.record, handoff_row.n);
             let row = handoff_row.row.key();
-            let (partition, _) = match self.locate(layout, row.table, &row.routing) {
+            let (partition, _) = match self.locate(layout, &row) {
                 Err(reply) => return reply,
                 Ok(location) => location,
             };
@@ -275,34 +279,47 @@ impl QuorumCoordinator {
         epoch: u64,
         scan: ScanRequest,
     ) -> Result<Vec<SliceRows>, ReplicaReply> {
-        let mut partitions = Vec::with_capacity(scan.slices.len());
+        let layout = self.layout_or_refusal()?;
+        let mut locations = Vec::with_capacity(scan.slices.len());
         for slice in &scan.slices {
-            let (partition, _) = self.locate(epoch, scan.table, &slice.routing)?;
+            let (routing, sort) = (slice.routing.clone(), (&slice.from).max(&scan.prefix).clone());
+            let first = RowKey { table: scan.table, routing, sort };
+            let (partition, _) = self.locate_in(&layout, epoch, &first)?;
             if self.is_rebuilding(partition) {
                 return Err(ReplicaReply::Rebuilding);
             }
-            partitions.push(partition);
+            let end = end_of_segment(&layout, scan.table, &first.routing, &first.sort);
+            locations.push(SliceLocation { partition, end });
         }
         let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
         self.wait_until_scan_trusted(&scan).await.map_err(busy)?;
-        let scanned = self.replica.scan(partitions, scan).await;
+        let scanned = self.replica.scan(locations, scan).await;
         scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
     }
 
-    /// Returns the partition and replica set for a routing key. Fails if the sender's `epoch`
+    /// Returns the partition and replica set of a row. Fails if the sender's `epoch`
     /// differs from this node's, or if this node may not store the rows.
     pub(super) fn locate(
         &self,
         epoch: u64,
-        table: TableId,
-        routing: &[u8],
+        row: &RowKey,
     ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
-        let me = self.context.node;
-        let layout = self.layout.current().ok_or_else(|| ReplicaReply::Refused {
-            reason: "the node has no layout yet".to_owned(),
-        })?;
-        let partition = partition_in(&layout, table, routing);
-        let replica_set = ReplicaSet::of_rows(&layout, table, partition);
+        self.locate_in(&*self.layout_or_refusal()?, epoch, row)
+    }
+
+    fn layout_or_refusal(&self) -> Result<Arc<Layout>, ReplicaReply> {
+        let refusal = || ReplicaReply::Refused { reason: "the node has no layout yet".to_owned() };
+        self.layout.current().ok_or_else(refusal)
+    }
+
+    fn locate_in(
+        &self,
+        layout: &Layout,
+        epoch: u64,
+        row: &RowKey,
+    ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
+        let (me, partition) = (self.context.node, row.partition(layout));
+        let replica_set = ReplicaSet::of_rows(layout, row.table, partition);
         if replica_set.epoch() != Epoch(epoch) {
             return Err(ReplicaReply::StaleLayout { version: replica_set.epoch().0 });
         }
@@ -326,7 +343,7 @@ impl QuorumCoordinator {
     /// Returns the partition of a row if this node is one of its `n` replicas. Only replicas may
     /// vote.
     fn locate_as_voter(&self, epoch: u64, row: &RowKey, n: u8) -> Result<Partition, ReplicaReply> {
-        let (partition, replica_set) = self.locate(epoch, row.table, &row.routing)?;
+        let (partition, replica_set) = self.locate(epoch, row)?;
         if replica_set.is_owner(self.context.node, usize::from(n)) && row.table.has_rounds() {
             return Ok(partition);
         }
@@ -351,7 +368,7 @@ impl QuorumCoordinator {
             return encode_reply(&CoordinateReply::Refused { reason }, Bytes::new());
         }
         let row = row.key();
-        let reply = match self.locate(layout, row.table, &row.routing) {
+        let reply = match self.locate(layout, &row) {
             Err(ReplicaReply::StaleLayout { version }) => CoordinateReply::StaleLayout { version },
             Err(reply) => CoordinateReply::Refused { reason: reply.reason() },
             Ok((partition, replica_set)) => {

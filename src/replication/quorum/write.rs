@@ -321,7 +321,7 @@ impl QuorumCoordinator {
         local_write: LocalWriteRequest<'_>,
     ) -> Result<(Bytes, BoxFuture<'static, WriteResponse<Remark>>), ReplicationError> {
         let LocalWriteRequest { plan, row, .. } = local_write;
-        match self.locate(plan.keepers.epoch().0, row.table, &row.routing) {
+        match self.locate(plan.keepers.epoch().0, row) {
             Ok(_) => {}
             Err(ReplicaReply::StaleLayout { version }) => {
                 self.record_epoch_mismatch(Epoch(version));

@@ -174,8 +174,10 @@ impl Coordinator {
             key = %String::from_utf8_lossy(&row.sort),
             "lost a write: its data is corrupt on this disk and no other replica holds it"
         );
-        self.replica.erase(row, partition, Some(digest_of(&record))).await?;
-        self.diverged.mark(partition);
+        if !self.replica.erase(row, plan.partition, Some(digest_of(&record))).await? {
+            return Ok(RepairOutcome::Deferred);
+        }
+        self.diverged.mark(plan.partition);
         Ok(RepairOutcome::Lost)
     }
 
@@ -249,6 +251,7 @@ impl Coordinator {
     async fn scrub_rows(&self) -> Result<(), ReplicationError> {
         // A node without a layout has no rows.
         let Ok(layout) = self.layout() else { return Ok(()) };
+        // The scrub visits stored keys, so it goes by home and ignores splits.
         for partition in layout.partitions().iter() {
             for (table, family, want) in SCRUBBED_TABLES {
                 self.scrub_partition(partition, table, family, want).await?;

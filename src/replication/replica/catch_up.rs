@@ -14,7 +14,7 @@ use parking_lot::RwLock;
 
 use crate::membership::LayoutHolder;
 use crate::reconfiguration::replica_counts;
-use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment, VoterSet};
+use crate::ring::{Descent, Epoch, Layout, LayoutVersion, Partition, Reassignment, VoterSet};
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 use crate::types::NodeId;
 
@@ -140,6 +140,15 @@ impl CatchUpState {
         self.rows.commit(batch).await?;
         self.caught_up.write().insert(partition, since);
         Ok(())
+    }
+
+    /// Gives a new partition the catch-up state of its parent, and adds that state to `batch`.
+    pub(super) fn inherit(&self, Descent { partition, parent }: Descent, batch: &mut Batch) {
+        let mut caught_up = self.caught_up.write();
+        if let Some(since) = caught_up.get(&parent).copied() {
+            batch.put(Family::Local, key(partition), since.0.to_le_bytes().to_vec());
+            caught_up.insert(partition, since);
+        }
     }
 
     /// Records that all writes accepted before layout `version` are committed, so that peers can

@@ -10,7 +10,7 @@ use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::RowWrite;
 use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::table::TableId;
-use crate::ring::Partition;
+use crate::ring::{Layout, Partition};
 use crate::store::{Batch, Family, Rows};
 use crate::types::NodeId;
 
@@ -39,6 +39,7 @@ impl Format for HintRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HintKey {
     pub(crate) target: NodeId,
+    /// The row's partition. Only its home is stored, so a parsed key must be [located](Self::locate).
     pub(crate) partition: Partition,
     pub(crate) row: RowKey,
 }
@@ -49,12 +50,17 @@ impl HintKey {
         let (routing, sort) = (&self.row.routing, &self.row.sort);
         let mut key = BytesMut::with_capacity(23 + routing.len() + sort.len());
         key.put_slice(self.target.as_bytes());
-        key.put_u32(self.partition.as_u32());
+        key.put_u32(self.partition.home().as_u32());
         key.put_u8(self.row.table.number());
         key.put_u16(u16::try_from(routing.len()).unwrap_or(u16::MAX));
         key.put_slice(routing);
         key.put_slice(sort);
         key.freeze()
+    }
+
+    /// Returns the key with the row's partition under `layout`.
+    pub(crate) fn locate(self, layout: &Layout) -> Self {
+        Self { partition: self.row.partition_near(layout, self.partition), ..self }
     }
 
     /// Decodes a stored key. Returns `None` if it is not a valid hint key.

@@ -20,7 +20,7 @@ use crate::env::probe;
 use crate::ring::Partition;
 use crate::store::{Batch, Family, RowUpdate, Rows, StoreError};
 
-use super::digest::{Digest, digest_of};
+use super::digest::digest_of;
 use super::error::ReplicationError;
 use super::hint::HintRow;
 use super::hooks::{
@@ -77,7 +77,7 @@ pub struct Replica {
     tables: Tables,
     pub(in crate::replication) context: Arc<NodeContext>,
     pub(in crate::replication) guards: Vec<Arc<dyn Guard>>,
-    write_hooks: BTreeMap<TableId, Arc<dyn WriteHook>>,
+    pub(super) write_hooks: BTreeMap<TableId, Arc<dyn WriteHook>>,
     watchers: BTreeMap<TableId, Watcher>,
     local_status: Arc<LocalStatus>,
     pub(in crate::replication) corrupt_rows: RepairQueue<Partition>,
@@ -86,7 +86,7 @@ pub struct Replica {
 }
 
 /// Returns the hash that identifies a row in this node's actor table.
-fn row_hash(key: &[u8]) -> u64 {
+pub(super) fn row_hash(key: &[u8]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = digest_of(key);
     u64::from_le_bytes([a, b, c, d, e, f, g, h])
 }
@@ -202,7 +202,7 @@ impl Replica {
         self.local_status.check_epoch(write.row.table, write.partition, write.epoch)?;
         let incoming = IncomingWrite {
             row: write.row,
-            partition: write.partition,
+            partition: self.local_status.partition_now(write.row, write.partition),
             purpose: write.purpose,
             stamp,
             bucket_epoch: info.bucket_epoch,
@@ -402,7 +402,8 @@ impl Replica {
         };
         let missing = self.run_write_hook(&change, &mut batch)? == DataPresence::Missing;
         let stored = stored_value(RowFlags { presence, missing, n: write.n }, &record);
-        update_merkle_tree(&mut batch, write.row, write.partition, (value, Some(&stored)));
+        let partition = self.local_status.partition_now(write.row, write.partition);
+        update_merkle_tree(&mut batch, write.row, partition, (value, Some(&stored)));
         batch.put(write.row.table.family(), key.clone(), stored);
         if write.row.table == TableId::Objects {
             match bytes {
@@ -455,77 +456,13 @@ impl Replica {
                 let missing = self.run_write_hook(&change, &mut batch)? == DataPresence::Missing;
                 if missing != flags.missing {
                     let stored = stored_value(RowFlags { missing, ..flags }, record);
+                    let partition = self.local_status.partition_now(row, partition);
                     update_merkle_tree(&mut batch, row, partition, (Some(value), Some(&stored)));
                     batch.put(row.table.family(), key.clone(), stored);
                 }
                 Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
             })
             .await?
-    }
-
-    /// Removes a row and its associated state if the row still holds the record with this digest.
-    ///
-    /// # Errors
-    /// Returns an error if storage fails.
-    pub async fn erase(
-        &self,
-        row: &RowKey,
-        partition: Partition,
-        digest: Digest,
-    ) -> Result<bool, ReplicationError> {
-        self.erase_with(row, partition, digest, |_| Ok(Batch::new())).await
-    }
-
-    /// Removes a row like [`Replica::erase`]. If the digest matches, `extra_writes` is called under
-    /// the row lock, and its batch is committed atomically with the removal.
-    pub(crate) async fn erase_with(
-        &self,
-        row: &RowKey,
-        partition: Partition,
-        digest: Digest,
-        extra_writes: impl FnOnce(&Rows) -> Result<Batch, ReplicationError> + Send,
-    ) -> Result<bool, ReplicationError> {
-        let key = row.stored(partition);
-        self.rows
-            .update(row.table.family(), key.clone(), |value| {
-                let local = value.map(|value| digest_of(record_in(value)));
-                if local != digest {
-                    return Ok(RowUpdate { batch: Batch::new(), outcome: false });
-                }
-                let mut batch = extra_writes(&self.rows)?;
-                self.remove(row, partition, value, &mut batch)?;
-                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
-            })
-            .await?
-    }
-
-    /// Adds the removal of a row to `batch`.
-    pub(super) fn remove(
-        &self,
-        row: &RowKey,
-        partition: Partition,
-        value: Option<&[u8]>,
-        batch: &mut Batch,
-    ) -> Result<(), ReplicationError> {
-        let Some(value) = value else { return Ok(()) };
-        let key = row.stored(partition);
-        if row.table.has_rounds() {
-            let schema = self.schema(row.table)?;
-            if schema.record_info(record_in(value))?.lineage.is_some() {
-                let purged = self.local_status.vote_state(row.table, partition).purged;
-                self.retire_votes(row.table, &key, value, purged, batch)?;
-            }
-        }
-        self.context.retire_row_actor((row.table, row_hash(&key)));
-        update_merkle_tree(batch, row, partition, (Some(value), None));
-        if let Some(hook) = self.write_hooks.get(&row.table) {
-            hook.discard(row, record_in(value), batch);
-        }
-        batch.delete(row.table.family(), key.clone());
-        if row.table == TableId::Objects {
-            batch.delete(Family::Inline, key);
-        }
-        Ok(())
     }
 
     /// Returns the HLC timestamp of a record of `table`.

@@ -16,7 +16,7 @@ use super::message::{ReadDetail, ScanRequest};
 use super::row_format::{record_in, record_of};
 use super::row_key::RowKey;
 use super::scan_codec::SliceRows;
-use super::slice_scan::scan_slice;
+use super::slice_scan::{SliceLocation, scan_slice};
 use super::table::{InlineInfo, TableId};
 
 /// The contents of a row on one replica.
@@ -170,7 +170,7 @@ impl Replica {
     /// Returns an error if storage fails or a row is corrupt.
     pub(crate) async fn scan(
         &self,
-        partitions: Vec<Partition>,
+        locations: Vec<SliceLocation>,
         scan: ScanRequest,
     ) -> Result<Vec<SliceRows>, ReplicationError> {
         let rows = self.rows.clone();
@@ -178,8 +178,8 @@ impl Replica {
         blocking(&self.context.tasks, move || {
             scan.slices
                 .iter()
-                .zip(&partitions)
-                .map(|(slice, partition)| scan_slice(&rows, &*schema, &scan, slice, *partition))
+                .zip(&locations)
+                .map(|(slice, location)| scan_slice(&rows, &*schema, &scan, slice, location))
                 .collect::<Result<Vec<_>, StoreError>>()
         })
         .await

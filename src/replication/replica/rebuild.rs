@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use parking_lot::RwLock;
 
 use crate::membership::DataDirectoryState;
-use crate::ring::Partition;
+use crate::ring::{Descent, Partition};
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 
 /// The key prefix in the node-local column family. The big-endian partition number follows it.
@@ -86,6 +86,14 @@ impl RebuildTracker {
             rebuilt.insert(partition);
         }
         Ok(())
+    }
+
+    /// Marks a new partition as rebuilt if its parent is, and adds that marker to `batch`.
+    pub(super) fn inherit(&self, Descent { partition, parent }: Descent, batch: &mut Batch) {
+        if let Some(rebuilt) = self.partitions.write().as_mut().filter(|it| it.contains(&parent)) {
+            batch.put(Family::Local, key(partition), Vec::new());
+            rebuilt.insert(partition);
+        }
     }
 
     /// Returns how many of the `owned` partitions are rebuilt, or `None` if no rebuild is in

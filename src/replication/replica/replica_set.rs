@@ -50,7 +50,8 @@ impl ReplicaSet {
             .map(|reassignment| &reassignment.before[..])
             .unwrap_or_default();
         let target = layout.course().goal.as_ref().map(|target| target.preference_list(partition));
-        let incoming = target.iter().flat_map(PreferenceList::all).copied().enumerate();
+        // For a ring partition, every listed node is a replica at some replication factor.
+        let incoming = target.iter().flat_map(|list| list.owners(usize::MAX)).copied().enumerate();
         let outgoing = before.iter().map(|assignment| assignment.node).enumerate();
         let transitional =
             incoming.chain(outgoing).map(|(position, node)| (node, position)).collect();
@@ -144,11 +145,13 @@ impl ReplicaSet {
         }
     }
 
-    /// Returns the node's lowest current, future or former position in the preference list.
+    /// Returns the node's lowest current, future or former position in the preference list. All
+    /// replicas of a range store all of its rows, so each of them has position 0.
     fn position(&self, node: NodeId) -> Option<usize> {
-        let listed = self.all().iter().position(|listed| *listed == node);
+        let listed = self.owners(usize::MAX).iter().position(|listed| *listed == node);
         let candidate = self.transitional.iter().filter(|(candidate, _)| *candidate == node);
-        candidate.map(|(_, position)| *position).chain(listed).min()
+        let position = candidate.map(|(_, position)| *position).chain(listed).min()?;
+        Some(self.nodes.fixed_replicas().map_or(position, |_| 0))
     }
 }
 

@@ -43,25 +43,42 @@ static SKIPPED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     )
 });
 
-/// Scans one slice. This function blocks.
+/// The partition that stores the start of a slice.
+pub(crate) struct SliceLocation {
+    pub(crate) partition: Partition,
+    /// The first sort key that belongs to the next partition, if there is one.
+    pub(crate) end: Option<Bytes>,
+}
+
+/// Scans one slice up to the end of its partition. This node may hold stale rows beyond that end,
+/// so the result directs the coordinator to continue there. This function blocks.
 pub(in crate::replication) fn scan_slice(
     rows: &Rows,
     schema: &dyn Schema,
     scan: &ScanRequest,
     slice: &SliceRequest,
-    partition: Partition,
+    location: &SliceLocation,
 ) -> Result<SliceRows, StoreError> {
+    let partition = location.partition;
     let base = stored_key(partition, &slice.routing, b"");
     let from = stored_key(partition, &slice.routing, &slice.from.clone().max(scan.prefix.clone()));
     let prefix_key = stored_key(partition, &slice.routing, &scan.prefix);
-    let range = KeyRange { start: from.to_vec(), end: KeyRange::prefix(prefix_key.to_vec()).end };
+    // A boundary after `from` either has the requested prefix or lies beyond all keys with it.
+    let boundary = location.end.clone().filter(|end| end.starts_with(&scan.prefix));
+    let end = match &boundary {
+        Some(boundary) => Some(stored_key(partition, &slice.routing, boundary).to_vec()),
+        None => KeyRange::prefix(prefix_key.to_vec()).end,
+    };
+    let range = KeyRange { start: from.to_vec(), end };
     let bytes_max = SCAN_BYTES_MAX / scan.slices.len().max(1);
     let cache = rows.notes_for(scan.table.family(), &range);
     let mut scanner = SliceScanner::new(scan, schema, slice, bytes_max, &cache);
+    scanner.end = range.end.as_deref();
     rows.meta().scan(scan.table.family(), &range, &mut |key, value| {
         scanner.visit(&base, key.get(base.len()..).unwrap_or_default(), value)
     })?;
-    Ok(scanner.finish())
+    let SliceRows { items, next } = scanner.finish();
+    Ok(SliceRows { items, next: next.or(boundary) })
 }
 
 impl Replica {
@@ -126,6 +143,8 @@ struct SliceScanner<'a> {
     /// visited before it.
     span: Option<(Bytes, usize)>,
     next: Option<Bytes>,
+    /// The stored key at which the scan ends.
+    end: Option<&'a [u8]>,
 }
 
 /// The tombstones visited since the last item.
@@ -162,6 +181,7 @@ impl<'a> SliceScanner<'a> {
             span_cache: SpanCache::of(scan, cache),
             span: None,
             next,
+            end: None,
         }
     }
 
@@ -204,7 +224,9 @@ impl<'a> SliceScanner<'a> {
     /// of its rows.
     fn may_skip(&self, span: &TombstoneSpan) -> bool {
         let has_same_items = span.run.is_none() || self.items.len() >= self.limit;
-        has_same_items && self.visited + span.rows - 1 <= ROWS_VISITED_MAX
+        // A span that was cached before a split may extend beyond the partition.
+        let is_within = self.end.is_none_or(|end| span.last < end);
+        has_same_items && is_within && self.visited + span.rows - 1 <= ROWS_VISITED_MAX
     }
 
     fn add_to_run(&mut self, sort: &[u8], record: &[u8]) {

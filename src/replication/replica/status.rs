@@ -12,14 +12,17 @@ use crate::consensus::{PartitionVoteState, VoteMemory};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::membership::{DataDirectoryState, LayoutHolder};
 use crate::ring::{Epoch, Partition};
-use crate::store::Rows;
+use crate::store::{KeyRange, Rows};
 
 use super::catch_up::{CatchUpState, METADATA_PARTITION};
 use super::error::ReplicationError;
 use super::hooks::{Guard, IncomingWrite, Verdict};
+use super::inheritance::StaleLeaves;
+use super::key_intervals::vote_ranges;
 use super::message::QuorumStatus;
 use super::node_context::NodeContext;
 use super::rebuild::RebuildTracker;
+use super::row_key::RowKey;
 use super::table::TableId;
 use super::votes::voter_state::VoterState;
 use super::watermarks::Watermarks;
@@ -44,6 +47,8 @@ pub struct LocalStatus {
     pub rebuilt: RebuildTracker,
     /// The replica assignments for which this node has caught up.
     pub tenures: CatchUpState,
+    pub(in crate::replication) stale_leaves: StaleLeaves,
+    layout: Arc<LayoutHolder>,
 }
 
 impl LocalStatus {
@@ -74,7 +79,23 @@ impl LocalStatus {
         if context.boot > 1 && directory == DataDirectoryState::Whole {
             electorates.doubt();
         }
-        Ok(Arc::new(Self { floors, electorates, rebuilt, tenures }))
+        let stale_leaves = StaleLeaves::open(rows.clone())?;
+        let (holder, layout) = (layout, Arc::clone(layout));
+        let status = Arc::new(Self { floors, electorates, rebuilt, tenures, stale_leaves, layout });
+        holder.prepare_with(Arc::<Self>::downgrade(&status));
+        Ok(status)
+    }
+
+    /// Returns the partition that stores `row` now, given any partition with the same home. A split
+    /// may overtake any write, so the caller must hold the row lock. Otherwise the write could be
+    /// judged by the wrong watermark or added to the wrong Merkle leaves.
+    pub(in crate::replication) fn partition_now(&self, row: &RowKey, near: Partition) -> Partition {
+        self.layout.inspect(|layout| row.partition_near(layout, near)).unwrap_or(near)
+    }
+
+    /// Returns the keys of a partition's acceptor state, starting at the stored key `from`.
+    pub(super) fn vote_ranges(&self, partition: Partition, from: &[u8]) -> Vec<KeyRange> {
+        self.layout.inspect(|layout| vote_ranges(layout, partition, from)).unwrap_or_default()
     }
 
     /// Returns the status of the local replica of a partition.

@@ -127,6 +127,12 @@ impl TableId {
         }
     }
 
+    /// Returns whether the rows belong to the index of a bucket, which ranges divide by object key.
+    #[must_use]
+    pub const fn is_index(self) -> bool {
+        matches!(self, Self::Objects | Self::Uploads | Self::Kv | Self::Versions | Self::Registers)
+    }
+
     /// Returns whether records embed client data. If that data is corrupt, the record is
     /// unreadable.
     #[must_use]

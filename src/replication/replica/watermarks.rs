@@ -57,7 +57,7 @@ use crate::causality::HybridTime;
 use crate::codec::{Format, decode_format, encode_format};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
-use crate::ring::Partition;
+use crate::ring::{Descent, Partition};
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 
 use super::error::ReplicationError;
@@ -96,7 +96,7 @@ pub struct Watermarks {
     /// Client writes that started at or before this time are rejected.
     rejoined_at: AtomicU64,
     /// Serializes updates, so that concurrent updates cannot overwrite each other.
-    update_lock: tokio::sync::Mutex<()>,
+    update_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 fn key_of(partition: Partition) -> Vec<u8> {
@@ -127,7 +127,7 @@ impl Watermarks {
         let rejoined_at = rows.get(Family::Local, REJOINED_KEY)?;
         let rejoined_at = rejoined_at.and_then(|bytes| bytes.as_ref().try_into().ok());
         let rejoined_at = AtomicU64::new(rejoined_at.map_or(0, u64::from_le_bytes));
-        let (by_partition, update_lock) = (RwLock::new(by_partition), tokio::sync::Mutex::new(()));
+        let (by_partition, update_lock) = (RwLock::new(by_partition), Arc::default());
         Ok(Self { rows, context, by_partition, rejoined_at, update_lock })
     }
 
@@ -207,6 +207,27 @@ impl Watermarks {
                 self.store(partition, Watermark { fence, purged: HybridTime(0) }).await
             }
         }
+    }
+
+    /// Prevents all changes to fences and watermarks until the guard is dropped.
+    pub(super) async fn lock_updates(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        Arc::clone(&self.update_lock).lock_owned().await
+    }
+
+    /// Gives a new partition the fence and watermark of its parent, and adds them to `batch`. The
+    /// caller must hold the guard of [`Watermarks::lock_updates`].
+    pub(super) fn inherit(&self, descent: Descent, batch: &mut Batch) -> Result<(), StoreError> {
+        let watermark = self.of(descent.parent);
+        if watermark == Watermark::default() && self.of(descent.partition) == watermark {
+            return Ok(());
+        }
+        let value = encode_format(&watermark).map_err(|error| StoreError::Damaged {
+            path: "meta/local/floor".into(),
+            reason: error.to_string(),
+        })?;
+        batch.put(Family::Local, key_of(descent.partition), value);
+        self.by_partition.write().insert(descent.partition, watermark);
+        Ok(())
     }
 
     async fn raise(

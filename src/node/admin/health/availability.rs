@@ -116,7 +116,7 @@ pub(in crate::node) fn availability(
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
         requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
-    for partition in layout.partitions().iter() {
+    for partition in layout.all_partitions() {
         let replica_set = ReplicaSet::of(layout, partition);
         let of_replica = |node: &NodeId| {
             let counts = uncounted.get(node).is_none_or(|it| !it.contains(&partition));

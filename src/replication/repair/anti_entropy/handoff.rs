@@ -45,7 +45,7 @@ impl Repair {
     /// Returns an error if a replica does not respond or local storage fails.
     pub async fn hand_on(&self, partition: Partition) -> Result<usize, ReplicationError> {
         let (scope, me) = (self.scope(partition)?, self.me());
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let trees = self.read_trees(&scope).await?;
         let mut remaining = 0;
         for &tree in trees.sums.keys() {
             if !scope.replica_set().is_owner(me, usize::from(tree.n)) {
@@ -66,9 +66,9 @@ impl Repair {
         let assignments = ReplicaAssignments::of(&scope.layout, partition, usize::from(tree.n));
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
-            let first = start.clone();
+            let (first, keys) = (start.clone(), scope.keys(tree.table));
             let page = self.rows().scan_with(move |meta| {
-                local::read_page(meta, partition, tree, &LeafSet::all(), &first)
+                local::read_page(meta, &keys, tree, &LeafSet::all(), &first)
             });
             let page = page.await?;
             let lacking = self.push_to_replicas(scope, tree, &start, &page).await?;

@@ -114,7 +114,7 @@ impl Repair {
         let exchange = self.context().now();
         let local_watermark = self.purged(scope.partition);
         let partition = scope.partition;
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let trees = self.read_trees(scope).await?;
         let roots = self.roots.of(partition, &trees.sums).into_iter();
         let shared = roots.filter(|(tree, _)| tree.n >= min_factor);
         let roots = shared.map(|(tree, root)| TreeRoot { tree, root }).collect();
@@ -170,6 +170,8 @@ impl ExchangeSession<'_> {
         operation: RepairOperation,
         attachment: Bytes,
     ) -> Result<(RepairReply, Bytes), ReplicationError> {
+        // After a split, the local rows may cover only a part of what the peer compares.
+        self.repair.check_scope(&self.scope)?;
         // Always send the watermark from the start of the exchange. A later watermark would make
         // the peer trust rows that were read before a purge.
         let request = OutgoingRequest {
@@ -224,8 +226,7 @@ impl ExchangeSession<'_> {
         leaves: &LeafSet,
         (local, remote): (&LeafSums, &LeafSums),
     ) -> Result<bool, ReplicationError> {
-        let partition = self.scope.partition;
-        let trees = self.repair.rows().scan_with(move |meta| local::read_trees(meta, partition));
+        let trees = self.repair.read_trees(&self.scope);
         let local_now = trees.await?.sums.remove(&tree).unwrap_or_default();
         let remote_now = self.leaves(tree).await?;
         let is_untouched =
@@ -239,12 +240,12 @@ impl ExchangeSession<'_> {
         leaves: &LeafSet,
         from: Bytes,
     ) -> Result<(RowPage, RowPage), ReplicationError> {
-        let partition = self.scope.partition;
+        let keys = self.scope.keys(tree.table);
         let (set, start) = (leaves.clone(), from.clone());
         let local = self
             .repair
             .rows()
-            .scan_with(move |meta| local::read_page(meta, partition, tree, &set, &start));
+            .scan_with(move |meta| local::read_page(meta, &keys, tree, &set, &start));
         let local = local.await?;
         let operation = RepairOperation::Keys {
             tree,

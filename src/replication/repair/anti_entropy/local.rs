@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::merkle::{LeafSet, LeafSums, RowHash};
 use crate::replication::replica::digest::digest_of;
+use crate::replication::replica::key_intervals::{KeyIntervals, scan_ranges};
 use crate::replication::replica::row_format::{
     RowCounter, RowFlags, TreeEntry, contributions, parse_sum_key, record_in, sum_key, sums_prefix,
 };
@@ -90,22 +91,17 @@ pub(super) fn read_missing(meta: &dyn MetaStore, partition: Partition) -> Result
     Ok(missing)
 }
 
-fn partition_range(partition: Partition, from: &[u8]) -> KeyRange {
-    let prefix = partition.to_be_bytes();
-    KeyRange { start: [&prefix[..], from].concat(), end: next_prefix(&prefix) }
-}
-
 /// Reads a page of the rows in `leaves`, starting at the key `from`.
 pub(super) fn read_page(
     meta: &dyn MetaStore,
-    partition: Partition,
+    keys: &KeyIntervals,
     tree: TreeId,
     leaves: &LeafSet,
     from: &[u8],
 ) -> Result<RowPage, StoreError> {
     let mut page = RowPage::default();
     let (mut visited, mut bytes) = (0, 0);
-    meta.scan(tree.table.family(), &partition_range(partition, from), &mut |key, value| {
+    scan_ranges(meta, tree.table.family(), &keys.stored_ranges(from), &mut |key, value| {
         let key = key.get(4..).unwrap_or_default();
         if visited >= PAGE_ROWS_VISITED_MAX || bytes >= PAGE_BYTES_MAX {
             page.next = Some(Bytes::copy_from_slice(key));
@@ -138,10 +134,11 @@ fn hash_of(table: TableId, key: &[u8]) -> Option<RowHash> {
 /// writes, because each write changes a row and its sums together.
 pub(super) fn compute_corrections(
     meta: &dyn MetaStore,
-    partition: Partition,
-    table: TableId,
+    (partition, table): (Partition, TableId),
+    keys: &KeyIntervals,
 ) -> Result<Vec<(Bytes, u128)>, StoreError> {
-    let mut ranges = vec![(table.family(), partition_range(partition, b""))];
+    let rows = keys.stored_ranges(b"").into_iter();
+    let mut ranges: Vec<(Family, KeyRange)> = rows.map(|range| (table.family(), range)).collect();
     ranges
         .extend((1..=REPLICATION_FACTOR_MAX).map(|n| {
             (Family::Leaves, KeyRange::prefix(sums_prefix(table, n, partition).to_vec()))
@@ -176,7 +173,7 @@ pub(super) type PurgeablePage = (Vec<(RowKey, Bytes)>, Option<Bytes>);
 /// the key `from`.
 pub(super) fn read_purgeable(
     meta: &dyn MetaStore,
-    (partition, table): (Partition, TableId),
+    (keys, table): (&KeyIntervals, TableId),
     from: &[u8],
     is_bucket_deleted: &dyn Fn(&[u8]) -> bool,
 ) -> Result<PurgeablePage, StoreError> {
@@ -192,7 +189,7 @@ pub(super) fn read_purgeable(
         }
         last.1
     };
-    meta.scan(table.family(), &partition_range(partition, from), &mut |key, value| {
+    scan_ranges(meta, table.family(), &keys.stored_ranges(from), &mut |key, value| {
         let key = Bytes::copy_from_slice(key.get(4..).unwrap_or_default());
         if visited >= PAGE_ROWS_VISITED_MAX || purgeable.len() >= ROWS_MAX {
             next = Some(key);

@@ -61,6 +61,7 @@ mod root_cache;
 mod round;
 mod scheduler;
 mod service;
+mod stale_leaves;
 mod verification;
 
 pub use inventory::{Inventory, NodeRepairStatus, PartitionRedundancy, RedundancySummary};

@@ -72,10 +72,11 @@ impl Repair {
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
             let shared_replica = Arc::clone(replica);
+            let keys = self.scope(partition)?.keys(table);
             let page = self.rows().scan_with(move |meta| {
                 let is_bucket_deleted =
                     |routing: &[u8]| shared_replica.is_bucket_deleted(table, routing);
-                local::read_purgeable(meta, (partition, table), &start, &is_bucket_deleted)
+                local::read_purgeable(meta, (&keys, table), &start, &is_bucket_deleted)
             });
             let (tombstones, next) = page.await?;
             let erasures = tombstones.into_iter().map(|(row, record)| async move {

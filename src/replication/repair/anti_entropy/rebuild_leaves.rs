@@ -28,15 +28,17 @@ pub(super) fn is_built(rows: &Rows) -> Result<bool, StoreError> {
 
 impl Repair {
     /// Recomputes the leaves of a table's partition from its rows and corrects those that are
-    /// wrong. Returns the number of corrections.
+    /// wrong. Returns the number of corrections, not counting those that a split explains.
     pub(super) async fn recompute_leaves(
         &self,
         partition: Partition,
         table: TableId,
     ) -> Result<usize, ReplicationError> {
         let _guard = self.leaf_lock.lock().await;
-        let wrong =
-            self.rows().scan_with(move |meta| local::compute_corrections(meta, partition, table));
+        let keys = self.scope(partition)?.keys(table);
+        let wrong = self
+            .rows()
+            .scan_with(move |meta| local::compute_corrections(meta, (partition, table), &keys));
         let wrong = wrong.await?;
         let count = wrong.len();
         if count > 0 {
@@ -46,7 +48,7 @@ impl Repair {
             }
             self.rows().commit(batch).await?;
         }
-        Ok(count)
+        Ok(if self.local_status().stale_leaves.contains(partition) { 0 } else { count })
     }
 
     /// Runs [`Repair::recompute_leaves`] on leaves that should be correct, and logs any correction.
@@ -96,7 +98,7 @@ impl Repair {
     pub(super) async fn build_or_check_leaves(self: Arc<Self>) -> Result<(), ReplicationError> {
         let upgrade = !self.built.load(Ordering::Acquire);
         if let Ok(layout) = self.coordinator.layout() {
-            for partition in layout.partitions().iter() {
+            for partition in layout.all_partitions() {
                 for table in TableId::SHARDED {
                     match upgrade {
                         true => drop(self.recompute_leaves(partition, table).await?),

@@ -165,6 +165,7 @@ impl Repair {
             }
             RepairOperation::Promises { from } => {
                 let page = self.coordinator.replica().promises(scope.partition, from).await?;
+                self.check_scope(&scope)?;
                 let quorum_status = self.coordinator.quorum_status(scope.partition);
                 without_attachment(RepairReply::Promises { page, quorum_status })
             }
@@ -194,6 +195,8 @@ impl Repair {
                     return without_attachment(RepairReply::Rebuilding);
                 }
                 let oldest = self.fence(scope.partition, fence).await?;
+                // A part that was split off in the meantime does not have the fence.
+                self.check_scope(scope)?;
                 let mut fenced = self.fenced.lock();
                 let latest = fenced.entry(scope.partition).or_default();
                 *latest = fence.max(*latest);
@@ -245,7 +248,7 @@ impl Repair {
             });
         };
         let partition = scope.partition;
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let trees = self.read_trees(scope).await?;
         let local_watermark = self.purged(partition);
         let local_roots = self.roots.of(partition, &trees.sums);
         let differing = differing_trees(&local_roots, roots, min_factor);
@@ -261,8 +264,7 @@ impl Repair {
     }
 
     async fn leaves(&self, scope: &PartitionScope, tree: TreeId) -> ResponseResult {
-        let partition = scope.partition;
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let trees = self.read_trees(scope).await?;
         let sums = trees.sums.get(&tree).map(|sums| sums.encode().into());
         Ok((RepairReply::Leaves, sums.unwrap_or_default()))
     }
@@ -284,10 +286,10 @@ impl Repair {
                 reason: "this node is shutting down".to_owned(),
             });
         };
-        let partition = scope.partition;
+        let keys = scope.keys(tree.table);
         let page = self.rows().scan_with(move |meta| {
             let unflagged = tree.table == TableId::Extents && has_unflagged_missing_extents(meta)?;
-            Ok((local::read_page(meta, partition, tree, &leaves, &from)?, unflagged))
+            Ok((local::read_page(meta, &keys, tree, &leaves, &from)?, unflagged))
         });
         let (page, unflagged) = page.await?;
         let rows = page.encode();
@@ -427,7 +429,7 @@ impl Repair {
         let lacking = lacking.await?;
         let verifications = self.verifications.all();
         let to_u8 = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
-        let partitions = layout.partitions().iter().filter_map(|partition| {
+        let partitions = layout.all_partitions().filter_map(|partition| {
             let missing =
                 lacking.get(&partition).map(|rows| self.hints.referenced(partition, *rows));
             // A verification of a former replica set does not apply to the current one.

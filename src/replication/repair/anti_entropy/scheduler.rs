@@ -81,7 +81,7 @@ impl Repair {
     /// a partition if it is the first live replica.
     fn driven_partitions<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
         let replication_factor = self.max_replication_factor();
-        layout.partitions().iter().filter(move |partition| {
+        layout.all_partitions().filter(move |partition| {
             let replica_set = ReplicaSet::of(layout, *partition);
             let first = replica_set
                 .owners(replication_factor)
@@ -204,7 +204,7 @@ impl Repair {
         let mut schedule = self.schedule.lock();
         match partition {
             Some(partition) => schedule.expedite(partition),
-            None => layout.partitions().iter().for_each(|partition| schedule.expedite(partition)),
+            None => layout.all_partitions().for_each(|partition| schedule.expedite(partition)),
         }
         *self.requested_at.lock() = Some(since);
         drop(schedule);
@@ -313,7 +313,7 @@ impl Repair {
         let mut reports: BTreeMap<NodeId, NodeReport> = reports.into_iter().flatten().collect();
         reports.insert(self.me(), self.build_report().await?);
         let replication_factor = self.max_replication_factor();
-        let expected = layout.partitions().iter().map(|partition| {
+        let expected = layout.all_partitions().map(|partition| {
             (
                 partition,
                 ReplicaSet::of(&layout, partition)

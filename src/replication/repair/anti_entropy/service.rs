@@ -18,10 +18,12 @@ use crate::replication::paxos::Coordinator;
 use crate::replication::repair::hints::Hints;
 use crate::replication::replica::catch_up::METADATA_PARTITION;
 use crate::replication::replica::error::{Outcome as RequestOutcome, ReplicationError};
+use crate::replication::replica::key_intervals::KeyIntervals;
 use crate::replication::replica::message::QuorumStatus;
 use crate::replication::replica::node_context::NodeContext;
 use crate::replication::replica::replica_set::ReplicaSet;
 use crate::replication::replica::status::LocalStatus;
+use crate::replication::replica::table::TableId;
 use crate::ring::{Epoch, Layout, Partition};
 use crate::store::{Batch, Family, Rows};
 use crate::types::NodeId;
@@ -131,6 +133,11 @@ impl PartitionScope {
     /// Returns the replica set, including incoming and outgoing replicas.
     pub(super) fn replica_set(&self) -> ReplicaSet {
         ReplicaSet::with_guests(&self.layout, self.partition)
+    }
+
+    /// Returns the partition's keys in `table`.
+    pub(super) fn keys(&self, table: TableId) -> KeyIntervals {
+        KeyIntervals::of(&self.layout, self.partition, table)
     }
 
     /// Returns the epoch of the replica set.

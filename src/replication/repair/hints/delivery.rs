@@ -235,6 +235,7 @@ impl Hints {
         let (partition, n) = (delivery.hint_key.partition, usize::from(delivery.hint.n));
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| {
+            let partition = delivery.hint_key.row.partition_near(&layout, partition);
             ReplicaSet::of(&layout, partition).is_owner(delivery.hint_key.target, n)
         })
     }
@@ -246,6 +247,7 @@ impl Hints {
         from: Vec<u8>,
     ) -> Result<(Vec<(HintKey, HintRow)>, bool), ReplicationError> {
         let range = KeyRange { start: from, end: next_prefix(target.as_bytes()) };
+        let layout = self.coordinator.layout()?;
         let page = self.coordinator.replica().rows().scan_with(move |meta| {
             let mut hint_page = Vec::new();
             let mut more = false;
@@ -255,7 +257,7 @@ impl Hints {
                     return Visit::Stop;
                 }
                 match (HintKey::parse(key), HintRow::decode(value)) {
-                    (Some(hint_key), Ok(hint)) => hint_page.push((hint_key, hint)),
+                    (Some(hint_key), Ok(hint)) => hint_page.push((hint_key.locate(&layout), hint)),
                     _ => {
                         tracing::error!(
                             "skipped a corrupt hint; anti-entropy will repair its target replica"
@@ -455,7 +457,8 @@ impl Hints {
             return Ok((Vec::new(), PAUSE_MIN));
         }
         let layout = self.coordinator.layout()?;
-        let epoch = |delivery: &HintDelivery| layout.epoch(delivery.hint_key.partition);
+        let epoch =
+            |delivery: &HintDelivery| layout.epoch(delivery.hint_key.row.partition(&layout));
         let (mut durable, mut pause) = (Vec::with_capacity(deliveries.len()), PAUSE_MIN);
         for same_epoch in deliveries.chunk_by(|one, other| epoch(one) == epoch(other)) {
             let (batch_durable, requested_pause) =
@@ -503,7 +506,8 @@ impl Hints {
         let layout = self.coordinator.layout()?;
         let mut all = true;
         for delivery in deliveries {
-            let (partition, n) = (delivery.hint_key.partition, usize::from(delivery.hint.n));
+            let (partition, n) =
+                (delivery.hint_key.row.partition(&layout), usize::from(delivery.hint.n));
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
             let mut holding = 0;
             for &target in plan.owners.iter().filter(|target| **target != delivery.hint_key.target)
@@ -541,7 +545,8 @@ impl Hints {
         delivery: &HintDelivery,
     ) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
-        let replica_set = ReplicaSet::of(&layout, delivery.hint_key.partition);
+        let hint_key = delivery.hint_key.clone().locate(&layout);
+        let replica_set = ReplicaSet::of(&layout, hint_key.partition);
         let replicas = replica_set.owners(usize::from(delivery.hint.n));
         // Include former replicas, whose hints still need the row for their successors.
         let targets = self.figures().into_keys().chain(replicas.iter().copied());
@@ -551,7 +556,7 @@ impl Hints {
         let is_non_owned = !replicas.contains(&self.coordinator.site().node);
         let replica = self.coordinator.replica();
         let digest = digest_of(&delivery.record);
-        replica.retire_hint(&delivery.hint_key, digest, is_non_owned.then_some(non_owned)).await
+        replica.retire_hint(&hint_key, digest, is_non_owned.then_some(non_owned)).await
     }
 }
 

@@ -22,6 +22,7 @@ impl Hints {
     ) -> Result<Option<HybridTime>, ReplicationError> {
         // Wait for pending commits, so that the scan sees every write admitted before this call.
         self.coordinator.replica().rows().barrier().await?;
+        let (layout, home) = (self.coordinator.layout()?, partition.home());
         let mut oldest = None;
         let mut corrupt = None;
         let found = self.coordinator.replica().rows().scan_with(move |meta| {
@@ -34,11 +35,14 @@ impl Hints {
                         return Visit::Next;
                     }
                 };
-                // The hints of each target are sorted by partition.
+                // The hints of each target are sorted by home.
                 let target = hint_key.target.as_bytes();
-                match hint_key.partition.cmp(&partition) {
-                    Ordering::Less => Visit::Seek([&target[..], &partition.to_be_bytes()].concat()),
+                match hint_key.partition.cmp(&home) {
+                    Ordering::Less => Visit::Seek([&target[..], &home.to_be_bytes()].concat()),
                     Ordering::Greater => next_prefix(target).map_or(Visit::Stop, Visit::Seek),
+                    Ordering::Equal if hint_key.row.partition_near(&layout, home) != partition => {
+                        Visit::Next
+                    }
                     Ordering::Equal => {
                         let least =
                             oldest.map_or(hint.since, |oldest: HybridTime| oldest.min(hint.since));

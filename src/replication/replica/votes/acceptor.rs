@@ -151,8 +151,9 @@ impl Replica {
         }
         let mut never_accepted = false;
         let cast = self.rows.update(vote_request.row.table.family(), key.clone(), |value| {
-            let vote_state =
-                self.standings().vote_state(vote_request.row.table, vote_request.partition);
+            let partition =
+                self.standings().partition_now(vote_request.row, vote_request.partition);
+            let vote_state = self.standings().vote_state(vote_request.row.table, partition);
             let locked = LockedVote {
                 vote_request: &vote_request,
                 schema: &*schema,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
 use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::key_intervals::scan_ranges;
 use crate::replication::replica::local::Replica;
 use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
@@ -47,15 +48,11 @@ struct Page {
 
 fn page(
     meta: &dyn MetaStore,
-    prefix: [u8; 4],
-    start: Vec<u8>,
+    ranges: &[KeyRange],
     watermark: HybridTime,
 ) -> Result<Page, StoreError> {
     let mut page = Page::default();
-    meta.scan(Family::Votes, &KeyRange { start, end: None }, &mut |key, value| {
-        if !key.starts_with(&prefix) {
-            return Visit::Stop;
-        }
+    scan_ranges(meta, Family::Votes, ranges, &mut |key, value| {
         if page.visited == PAGE_ROWS {
             page.next = Some(key.to_vec());
             return Visit::Stop;
@@ -83,12 +80,12 @@ impl Replica {
         partition: Partition,
         watermark: HybridTime,
     ) -> Result<u64, ReplicationError> {
-        let prefix = partition.as_u32().to_be_bytes();
         let mut purged = 0;
-        let mut from = Some(prefix.to_vec());
+        let mut from = Some(Vec::new());
         while let Some(start) = from {
-            let page =
-                self.rows.scan_with(move |meta| page(meta, prefix, start, watermark)).await?;
+            // The current bounds exclude keys that were split off before the watermark was raised.
+            let ranges = self.standings().vote_ranges(partition, &start);
+            let page = self.rows.scan_with(move |meta| page(meta, &ranges, watermark)).await?;
             for row in page.idle {
                 purged += u64::from(self.purge_if_idle(row, watermark).await?);
             }

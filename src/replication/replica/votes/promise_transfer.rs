@@ -9,6 +9,7 @@ use crate::consensus::Ballot;
 use crate::reconfiguration::Vote;
 use crate::replication::replica::catch_up::METADATA_PARTITION;
 use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::key_intervals::scan_ranges;
 use crate::replication::replica::local::Replica;
 use crate::replication::replica::repair_queue::ContestedRow;
 use crate::replication::replica::row_format::{RowFlags, record_in};
@@ -79,12 +80,17 @@ impl Replica {
         scope: Partition,
         from: Bytes,
     ) -> Result<PromisePage, ReplicationError> {
-        let prefix = storage_partition(scope).to_be_bytes();
-        let start = if from.is_empty() { prefix.to_vec() } else { from.to_vec() };
+        let prefix = storage_partition(scope).home().to_be_bytes();
+        let ranges = match scope {
+            METADATA_PARTITION => {
+                let start = prefix.to_vec().max(from.to_vec());
+                vec![KeyRange { start, ..KeyRange::prefix(prefix) }]
+            }
+            _ => self.standings().vote_ranges(scope, &from),
+        };
         let page = self.rows.scan_with(move |meta| {
             let (mut found, mut next, mut visited) = (Vec::new(), None, 0);
-            let range = KeyRange { start, end: crate::store::next_prefix(&prefix) };
-            meta.scan(Family::Votes, &range, &mut |key, value| {
+            scan_ranges(meta, Family::Votes, &ranges, &mut |key, value| {
                 if visited == PAGE_ROWS {
                     next = Some(Bytes::copy_from_slice(key));
                     return Visit::Stop;

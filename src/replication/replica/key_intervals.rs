@@ -1,0 +1,149 @@
+//! The stored keys of a partition. All partitions of a home share one key prefix, so a scan of a
+//! partition must visit only the partition's own intervals within that prefix.
+
+use bytes::Bytes;
+
+use crate::ring::{Layout, Partition, PartitionBounds, ShardSegment};
+use crate::store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
+
+use super::table::TableId;
+
+/// The first bytes of the sort keys in [`TableId::Uploads`], which mark uploads and parts.
+const UPLOAD_KINDS: [&[u8]; 2] = [&[0], &[1]];
+
+/// Returns the possible bytes that precede the object key in the sort keys of `table`.
+fn sort_prefixes(table: TableId) -> &'static [&'static [u8]] {
+    if table == TableId::Uploads { &UPLOAD_KINDS } else { &[&[]] }
+}
+
+/// Divides a sort key of an index table into the bytes before the object key and the rest. The rest
+/// compares with a range boundary exactly as the object key does.
+pub(super) fn split_sort_key(table: TableId, sort: &[u8]) -> (&[u8], &[u8]) {
+    sort.split_at(usize::from(table == TableId::Uploads).min(sort.len()))
+}
+
+/// Returns the first sort key after `from` that belongs to another partition, or `None` if the
+/// partition of `from` stores the rest of the shard.
+pub(in crate::replication) fn end_of_segment(
+    layout: &Layout,
+    table: TableId,
+    routing: &Bytes,
+    from: &[u8],
+) -> Option<Bytes> {
+    if !table.is_index() || layout.splits().shard(routing)?.ranges.len() == 1 {
+        return None;
+    }
+    let (kind, key) = split_sort_key(table, from);
+    // An empty sort key of an upload precedes the first kind.
+    let kind = if kind.is_empty() { sort_prefixes(table)[0] } else { kind };
+    match layout.segment_of_key(routing, key).end {
+        Some(end) => Some([kind, &end].concat().into()),
+        None => sort_prefixes(table).iter().find(|next| **next > kind).map(|it| Bytes::from(*it)),
+    }
+}
+
+/// The sorted, disjoint intervals of keys that a partition stores in one table. The keys consist of
+/// the routing key and the sort key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyIntervals {
+    home: Partition,
+    intervals: Vec<KeyRange>,
+}
+
+impl KeyIntervals {
+    /// Returns the intervals of a partition. They are empty if `layout` has no such partition.
+    #[must_use]
+    pub fn of(layout: &Layout, partition: Partition, table: TableId) -> Self {
+        let intervals = match layout.bounds(partition) {
+            Some(PartitionBounds::Range(segment)) => return Self::of_segment(&segment, table),
+            Some(PartitionBounds::Ring { mut start, end, split_shards }) => {
+                let mut intervals = Vec::new();
+                for routing in split_shards.iter().filter(|_| table.is_index()) {
+                    intervals.push(KeyRange { start, end: Some(routing.to_vec()) });
+                    let Some(after) = next_prefix(routing) else {
+                        return Self { home: partition.home(), intervals };
+                    };
+                    start = after;
+                }
+                intervals.push(KeyRange { start, end });
+                intervals
+            }
+            None => Vec::new(),
+        };
+        Self { home: partition.home(), intervals }
+    }
+
+    /// Returns the intervals of a segment of an index shard.
+    #[must_use]
+    pub fn of_segment(segment: &ShardSegment, table: TableId) -> Self {
+        let interval = |kind: &&[u8]| {
+            let base = [&segment.routing[..], kind].concat();
+            let end = segment.end.as_ref().map(|end| [&base[..], end].concat());
+            let end = end.or_else(|| next_prefix(&base));
+            KeyRange { start: [&base[..], &segment.start].concat(), end }
+        };
+        let kinds = sort_prefixes(table).iter().filter(|_| table.is_index());
+        Self { home: segment.partition.home(), intervals: kinds.map(interval).collect() }
+    }
+
+    /// Returns the stored keys of the table's rows, starting at the key `from`.
+    #[must_use]
+    pub fn stored_ranges(&self, from: &[u8]) -> Vec<KeyRange> {
+        self.under(&self.home.to_be_bytes(), from)
+    }
+
+    /// Returns the intervals from the key `from` on, with `prefix` before each key. Empty intervals
+    /// are omitted.
+    pub(super) fn under(&self, prefix: &[u8], from: &[u8]) -> Vec<KeyRange> {
+        let prefixed = |interval: &KeyRange| {
+            let start = from.max(&interval.start);
+            let end = match &interval.end {
+                Some(end) if &end[..] <= start => return None,
+                Some(end) => Some([prefix, end].concat()),
+                None => next_prefix(prefix),
+            };
+            Some(KeyRange { start: [prefix, start].concat(), end })
+        };
+        self.intervals.iter().filter_map(prefixed).collect()
+    }
+}
+
+/// Scans sorted ranges one after the other, until `visit` returns [`Visit::Stop`].
+///
+/// # Errors
+/// Returns an error if the rows cannot be read.
+pub fn scan_ranges(
+    meta: &dyn MetaStore,
+    family: Family,
+    ranges: &[KeyRange],
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+) -> Result<(), StoreError> {
+    for range in ranges {
+        let mut is_stopped = false;
+        meta.scan(family, range, &mut |key, value| {
+            let next = visit(key, value);
+            is_stopped = next == Visit::Stop;
+            next
+        })?;
+        if is_stopped {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the keys of a partition's acceptor state in [`Family::Votes`], starting at the stored
+/// key `from`.
+pub(super) fn vote_ranges(layout: &Layout, partition: Partition, from: &[u8]) -> Vec<KeyRange> {
+    let mut tables: Vec<TableId> =
+        TableId::SHARDED.into_iter().filter(|table| table.has_rounds()).collect();
+    tables.sort_by_key(|table| table.number());
+    let ranges = tables.into_iter().flat_map(|table| {
+        let prefix = [&partition.home().to_be_bytes()[..], &[table.number()]].concat();
+        KeyIntervals::of(layout, partition, table).under(&prefix, b"")
+    });
+    let remaining = ranges.filter(|range| range.end.as_ref().is_none_or(|end| from < &end[..]));
+    remaining
+        .map(|KeyRange { start, end }| KeyRange { start: start.max(from.to_vec()), end })
+        .collect()
+}

@@ -1,0 +1,207 @@
+//! Partition lookup in a layout with [splits](super::splits): which partition stores a key, and
+//! which keys a partition stores.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::layout::Layout;
+use super::splits::{ShardRange, ShardSegment, Splits};
+use super::token::{Partition, Token};
+
+/// The keys that a partition stores within its home.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PartitionBounds {
+    /// A ring partition, which stores an interval of routing keys.
+    Ring {
+        /// The first routing key.
+        start: Vec<u8>,
+        /// The first routing key after the partition, or `None` at the end of the home.
+        end: Option<Vec<u8>>,
+        /// The split shards in the interval, in order. Only their extents belong to the partition.
+        split_shards: Vec<Bytes>,
+    },
+    /// A range of an index shard.
+    Range(ShardSegment),
+}
+
+/// A partition whose keys belonged to another partition in an earlier layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Descent {
+    /// The partition in the later layout.
+    pub partition: Partition,
+    /// The partition that stored all of its keys in the earlier layout.
+    pub parent: Partition,
+}
+
+/// The changes of partition bounds between two layouts, which need not be consecutive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BoundsChanges {
+    /// The partitions that only the later layout has.
+    pub created: Vec<Descent>,
+    /// All partitions of either layout whose bounds differ.
+    pub changed: BTreeSet<Partition>,
+}
+
+impl Layout {
+    /// Returns the splits.
+    #[must_use]
+    pub const fn splits(&self) -> &Splits {
+        &self.course().splits
+    }
+
+    /// Iterates over the ring partitions in the order of [`LayoutDraft::lists`](super::LayoutDraft).
+    pub fn ring_partitions(&self) -> impl Iterator<Item = Partition> + use<> {
+        let (initial, halves) = (self.partitions(), 1_u16 << self.splits().doublings);
+        (0..halves).flat_map(move |serial| {
+            initial.iter().map(move |home| Partition::in_home(home, serial))
+        })
+    }
+
+    /// Iterates over all partitions in ascending order: the ring partitions and then the ranges.
+    pub fn all_partitions(&self) -> impl Iterator<Item = Partition> + '_ {
+        self.ring_partitions().chain(self.range_index().keys().copied())
+    }
+
+    /// Returns the number of ranges.
+    #[must_use]
+    pub fn range_count(&self) -> usize {
+        self.range_index().len()
+    }
+
+    /// Returns the number of ring partitions and ranges.
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.ring_size().get() as usize + self.range_count()
+    }
+
+    /// Returns whether the layout has this partition.
+    #[must_use]
+    pub fn has_partition(&self, partition: Partition) -> bool {
+        self.ring_index(partition).is_some() || self.range(partition).is_some()
+    }
+
+    /// Returns the position of a ring partition in [`Layout::ring_partitions`].
+    #[must_use]
+    pub fn ring_index(&self, partition: Partition) -> Option<usize> {
+        let (home, initial) = (partition.home().0, self.partitions().get());
+        let index = u32::from(partition.serial()).checked_mul(initial)?.checked_add(home)?;
+        (home < initial && index < self.ring_size().get()).then_some(index as usize)
+    }
+
+    /// Returns the range with this partition number.
+    #[must_use]
+    pub fn range(&self, partition: Partition) -> Option<&ShardRange> {
+        let (shard, range) = *self.range_index().get(&partition)?;
+        self.splits().shards.get(shard)?.ranges.get(range)
+    }
+
+    /// Returns the ring partition of a routing key. It stores the extents with that routing key.
+    /// For the other rows of an index shard, use [`Layout::partition_of_key`].
+    #[must_use]
+    pub fn partition_of(&self, routing_key: &[u8]) -> Partition {
+        self.ring_partition_in(self.home_of(routing_key), routing_key)
+    }
+
+    /// Returns the partition that stores the rows of an object key in an index shard.
+    #[must_use]
+    pub fn partition_of_key(&self, routing: &[u8], key: &[u8]) -> Partition {
+        self.range_of_key(routing, key).unwrap_or_else(|| self.partition_of(routing))
+    }
+
+    /// Returns the partition under whose number the rows of a routing key are stored.
+    #[must_use]
+    pub fn home_of(&self, routing_key: &[u8]) -> Partition {
+        self.partitions().partition_of(Token::of(routing_key))
+    }
+
+    /// Returns the ring partition of a routing key whose home is already known.
+    #[must_use]
+    pub fn ring_partition_in(&self, home: Partition, routing_key: &[u8]) -> Partition {
+        self.splits().ring_partition(home, routing_key)
+    }
+
+    /// Returns the range of an object key, or `None` if its shard is not split.
+    #[must_use]
+    pub fn range_of_key(&self, routing: &[u8], key: &[u8]) -> Option<Partition> {
+        let shard = self.splits().shard(routing)?;
+        Some(shard.ranges.get(shard.index_of(key))?.partition)
+    }
+
+    /// Returns the segment of an index shard that contains an object key.
+    #[must_use]
+    pub fn segment_of_key(&self, routing: &Bytes, key: &[u8]) -> ShardSegment {
+        let shard = self.splits().shard(routing);
+        shard.and_then(|shard| shard.segment(shard.index_of(key))).unwrap_or_else(|| ShardSegment {
+            partition: self.partition_of(routing),
+            routing: routing.clone(),
+            start: Bytes::new(),
+            end: None,
+        })
+    }
+
+    /// Returns the segments of an index shard in key order. A shard that is not split has one.
+    #[must_use]
+    pub fn segments_of_shard(&self, routing: &Bytes) -> Vec<ShardSegment> {
+        match self.splits().shard(routing) {
+            Some(shard) => (0..shard.ranges.len()).filter_map(|it| shard.segment(it)).collect(),
+            None => vec![self.segment_of_key(routing, b"")],
+        }
+    }
+
+    /// Returns the partitions that store the rows of an index shard, apart from its extents.
+    #[must_use]
+    pub fn partitions_of_shard(&self, routing: &[u8]) -> Vec<Partition> {
+        match self.splits().shard(routing) {
+            Some(shard) => shard.ranges.iter().map(|range| range.partition).collect(),
+            None => vec![self.partition_of(routing)],
+        }
+    }
+
+    /// Returns the keys that a partition stores, or `None` if the layout has no such partition.
+    #[must_use]
+    pub fn bounds(&self, partition: Partition) -> Option<PartitionBounds> {
+        let splits = self.splits();
+        if let Some(&(shard, range)) = self.range_index().get(&partition) {
+            return splits.shards.get(shard)?.segment(range).map(PartitionBounds::Range);
+        }
+        self.ring_index(partition)?;
+        let (start, end) = splits.ring_bounds(partition);
+        let is_within = |first: Partition, routing: &[u8]| {
+            first.home() == partition.home()
+                && splits.ring_partition(partition.home(), routing) == partition
+        };
+        let shards = splits.shards.iter().filter(|shard| {
+            shard.ranges.first().is_some_and(|first| is_within(first.partition, &shard.routing))
+        });
+        let split_shards = shards.map(|shard| shard.routing.clone()).collect();
+        Some(PartitionBounds::Ring { start, end, split_shards })
+    }
+
+    /// Returns how the bounds of partitions have changed since the layout `earlier`.
+    #[must_use]
+    pub fn bounds_changes_since(&self, earlier: &Self) -> BoundsChanges {
+        let mut changes = BoundsChanges::default();
+        if self.splits().changes == earlier.splits().changes {
+            return changes;
+        }
+        let earlier_halves = 1_u16 << earlier.splits().doublings;
+        for partition in self.ring_partitions().filter(|it| !earlier.has_partition(*it)) {
+            let parent = Partition::in_home(partition.home(), partition.serial() % earlier_halves);
+            changes.created.push(Descent { partition, parent });
+        }
+        for shard in &self.splits().shards {
+            for range in shard.ranges.iter().filter(|it| !earlier.has_partition(it.partition)) {
+                let parent = earlier.partition_of_key(&shard.routing, &range.start);
+                changes.created.push(Descent { partition: range.partition, parent });
+            }
+        }
+        changes.changed.extend(changes.created.iter().flat_map(|it| [it.partition, it.parent]));
+        for shard in &earlier.splits().shards {
+            for range in shard.ranges.iter().filter(|it| !self.has_partition(it.partition)) {
+                changes.changed.extend([range.partition, self.partition_of(&shard.routing)]);
+            }
+        }
+        changes
+    }
+}

@@ -1,0 +1,73 @@
+//! Placement of shard ranges, which uses the same algorithm as the placement of ring partitions.
+//!
+//! Ranges are balanced by count, separately for each *class*. The ranges of a class have the same
+//! number of replicas, and are either all *large* or all *small*. A range is large if its shard has
+//! been divided because of its size. A small range exists only to give its shard more replicas, and
+//! must not offset a large one.
+
+use std::collections::BTreeMap;
+
+use super::layout::Layout;
+use super::placement::{self, PlacementTable, VACANT};
+use super::preference::LIST_LENGTH_MAX;
+use super::roster::Roster;
+use super::splits::Splits;
+use super::token::Token;
+
+/// The number of fallback nodes that placement gives a range.
+const FALLBACKS: usize = 4;
+
+/// The ranges that are balanced together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RangeClass {
+    replicas: usize,
+    is_large: bool,
+}
+
+impl Layout {
+    /// Returns the splits with all ranges placed on the current members. Each range gets its wanted
+    /// number of replicas, and keeps its nodes where the balance allows.
+    #[must_use]
+    pub fn placed_splits(&self) -> Splits {
+        place_ranges(&Roster::of(self.members()), self.splits())
+    }
+}
+
+/// Returns `splits` with all ranges placed on the nodes of `roster`.
+pub(super) fn place_ranges(roster: &Roster, splits: &Splits) -> Splits {
+    let mut classes: BTreeMap<RangeClass, Vec<(usize, usize)>> = BTreeMap::new();
+    for (shard_index, shard) in splits.shards.iter().enumerate() {
+        let replicas = usize::from(shard.wanted_replicas).min(roster.len()).min(LIST_LENGTH_MAX);
+        let class = RangeClass { replicas, is_large: shard.ranges.len() > 1 };
+        let positions = (0..shard.ranges.len()).map(|range_index| (shard_index, range_index));
+        classes.entry(class).or_default().extend(positions);
+    }
+    let mut placed = Splits { needs_placement: false, ..splits.clone() };
+    for (class, positions) in classes {
+        place_class(roster, &mut placed, class, &positions);
+    }
+    placed
+}
+
+fn place_class(
+    roster: &Roster,
+    splits: &mut Splits,
+    class: RangeClass,
+    positions: &[(usize, usize)],
+) {
+    let mut previous = PlacementTable::vacant(positions.len() as u32, LIST_LENGTH_MAX);
+    let mut tokens = Vec::with_capacity(positions.len());
+    for (row, &(shard, range)) in (0..).zip(positions) {
+        let range = &splits.shards[shard].ranges[range];
+        for (slot, node) in range.nodes.iter().enumerate() {
+            *previous.slot_mut(row, slot) = roster.rank_of(*node).unwrap_or(VACANT);
+        }
+        tokens.push(Token::of(&range.partition.to_be_bytes()));
+    }
+    let table = placement::place_rows(roster, &tokens, previous, class.replicas + FALLBACKS);
+    for (row, &(shard, range)) in (0..).zip(positions) {
+        let range = &mut splits.shards[shard].ranges[range];
+        range.nodes = table.row(row).iter().filter_map(|rank| roster.node(*rank)).collect();
+        range.replicas = class.replicas as u8;
+    }
+}
