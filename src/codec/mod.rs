@@ -1,4 +1,5 @@
-//! Serialization and checksums: peer messages, versioned storage formats and hash functions.
+//! Serialization and checksums: peer messages, versioned storage formats, deltas and hash
+//! functions.
 //!
 //! # Invariants
 //! 1. Every stored value starts with its format number. A value with an unknown, newer number is
@@ -7,6 +8,7 @@
 //! 3. Integers are little-endian, except in keys whose byte order must match their numeric order.
 
 mod crc32c;
+mod delta;
 mod field;
 mod format;
 mod md5;
@@ -15,6 +17,7 @@ mod msgpack_scan;
 mod murmur;
 
 pub use crc32c::Crc32c;
+pub use delta::{DeltaError, apply_delta, encode_delta};
 pub use field::Field;
 pub use format::{Format, FormatError, decode_format, encode_format, payload_of};
 pub use md5::{Md5, SharedMd5};
@@ -24,3 +27,7 @@ pub use murmur::murmur128;
 
 #[doc(hidden)]
 pub use crate::aliases::codec::*;
+
+#[cfg(test)]
+#[path = "../../tests/fuzz/codec.rs"]
+mod fuzz;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -27,7 +28,9 @@ use super::conflicts::find_node_conflict;
 use super::facts;
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::identity::Identity;
+use super::layout_delta::LayoutDelta;
 use super::layout_holder::LayoutHolder;
+use super::layout_sync::LayoutPush;
 pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
 use super::state::MembershipState;
@@ -35,7 +38,7 @@ use super::state::MembershipState;
 /// The RPC service ID for membership requests.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that a proposer waits for nodes to come up when it serves a forwarded
 /// `cluster init`.
 const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
@@ -76,6 +79,8 @@ pub struct Membership {
     pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
     /// A lock that serializes layout installations and identity changes.
     pub(super) install_lock: tokio::sync::Mutex<()>,
+    /// The latest delta that this node computed or applied, for members that fetch it.
+    pub(super) last_delta: Mutex<Option<LayoutDelta>>,
     /// A lock that serializes creation of the first layout, because all nodes may request the
     /// creation at once.
     init_lock: tokio::sync::Mutex<()>,
@@ -107,6 +112,7 @@ impl Membership {
             confirmed: watch::channel(false).0,
             foreign_nodes: Mutex::default(),
             install_lock: tokio::sync::Mutex::new(()),
+            last_delta: Mutex::default(),
             init_lock: tokio::sync::Mutex::new(()),
             joined_existing_cluster: AtomicBool::new(false),
             rebuild_approvals: RebuildApprovals::default(),
@@ -223,9 +229,10 @@ impl Membership {
     /// install it. Those members fetch the layout when they learn about it.
     pub async fn bring_to_members(&self, layout: &Layout) -> Vec<BootstrapError> {
         let me = self.identity().node;
-        let mut failures = Vec::new();
-        for member in layout.members().iter().filter(|member| member.node != me) {
-            failures.extend(self.install_on(member.node, layout).await.err());
+        let (push, mut failures) = (LayoutPush::new(layout, None), Vec::new());
+        for node in layout.members().iter().map(|member| member.node).filter(|node| *node != me) {
+            let to_error = |reason| BootstrapError::Member { name: self.name(node), reason };
+            failures.extend(self.push_to(node, &push).await.err().map(to_error));
         }
         failures
     }
@@ -331,29 +338,6 @@ impl Membership {
         }
     }
 
-    pub(super) async fn install_on(
-        &self,
-        node: NodeId,
-        layout: &Layout,
-    ) -> Result<(), BootstrapError> {
-        let to_error = |reason: String| BootstrapError::Member { name: self.name(node), reason };
-        let layout = encode_format(layout).map_err(|error| to_error(error.to_string()))?.into();
-        match self.call(node, &MembershipRequest::Install { layout }).await.map_err(to_error)? {
-            MembershipReply::Installed => Ok(()),
-            MembershipReply::Refused { reason } => Err(to_error(reason)),
-            _ => Err(to_error("unexpected response".into())),
-        }
-    }
-
-    pub(super) async fn call(
-        &self,
-        node: NodeId,
-        request: &MembershipRequest,
-    ) -> Result<MembershipReply, String> {
-        let deadline = deadline_in(&*self.env.clock, REQUEST_TIMEOUT);
-        self.call_with_deadline(node, request, deadline).await
-    }
-
     pub(super) async fn call_with_deadline(
         &self,
         node: NodeId,
@@ -361,10 +345,19 @@ impl Membership {
         deadline: Monotonic,
     ) -> Result<MembershipReply, String> {
         let body = encode_message(request).map_err(|error| error.to_string())?;
+        self.call_encoded(node, body.into(), deadline).await
+    }
+
+    pub(super) async fn call_encoded(
+        &self,
+        node: NodeId,
+        body: Bytes,
+        deadline: Monotonic,
+    ) -> Result<MembershipReply, String> {
         let (transport, service) = (&*self.env.transport, (node, MEMBERSHIP_SERVICE));
         // A layout with many partitions does not fit in one frame.
-        let response =
-            call_large(transport, &*self.env.clock, service, body.into(), deadline).await;
+        let request = Message { body, attachment: Bytes::new() };
+        let response = call_large(transport, &*self.env.clock, service, request, deadline).await;
         decode_message(&response.map_err(|error| error.to_string())?.body)
             .map_err(|error| error.to_string())
     }
@@ -433,13 +426,9 @@ impl Membership {
         let request = decode_message(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
         let reply = match request {
-            MembershipRequest::Fetch => MembershipReply::Layout {
-                layout: self
-                    .holder
-                    .current()
-                    .and_then(|layout| encode_format(&*layout).ok())
-                    .map(Into::into),
-            },
+            MembershipRequest::Fetch => self.whole_layout(),
+            MembershipRequest::FetchAfter { base } => self.layout_after(base),
+            MembershipRequest::InstallDelta { delta } => self.install_delta(delta).await,
             MembershipRequest::Install { layout } => self.install(&layout).await,
             MembershipRequest::Propose { expected, partitions, patience_millis } => {
                 let timeout = Duration::from_millis(patience_millis).min(PROPOSAL_TIMEOUT_MAX);
@@ -466,6 +455,10 @@ impl Membership {
             Ok(layout) => Arc::new(layout),
             Err(error) => return MembershipReply::Refused { reason: error.to_string() },
         };
+        self.install_decoded(layout).await
+    }
+
+    pub(super) async fn install_decoded(&self, layout: Arc<Layout>) -> MembershipReply {
         match self.activate_layout(layout).await {
             Ok(_) => MembershipReply::Installed,
             Err(error) => MembershipReply::Refused { reason: error.to_string() },

@@ -8,6 +8,7 @@ use crate::env::UnixMillis;
 use crate::types::NodeId;
 
 use super::incarnations::IncarnationRecord;
+use super::layout_delta::{LayoutDelta, LayoutId};
 use super::rejoin::MemberLookup;
 
 #[derive(Serialize, Deserialize)]
@@ -16,6 +17,16 @@ pub(super) enum MembershipRequest {
         layout: bytes::Bytes,
     },
     Fetch,
+    /// Asks the peer to install the layout that `delta` produces from the peer's active layout.
+    /// Earlier releases reject this request.
+    InstallDelta {
+        delta: LayoutDelta,
+    },
+    /// Requests the peer's layout if it is later than `base`, preferably as a delta. Earlier
+    /// releases reject this request.
+    FetchAfter {
+        base: LayoutId,
+    },
     /// Asks the proposer to create the first layout with these numbers of nodes and partitions.
     Propose {
         expected: u32,
@@ -47,6 +58,9 @@ pub(super) enum MembershipReply {
     },
     Layout {
         layout: Option<bytes::Bytes>,
+    },
+    Delta {
+        delta: LayoutDelta,
     },
     Refused {
         reason: String,

@@ -16,7 +16,7 @@
 //!   its deadline.
 //! - *A response does not fit in a frame.* The handler returns an empty message, which is never a
 //!   valid encoded value, and the caller repeats the request as a bulk transfer. Because the
-//!   request runs twice, only read-only requests may have large responses.
+//!   request runs twice, any other request with a large response needs [`call_in_bulk`].
 //! - *The peer runs a release without large calls.* It rejects the request, which then has no
 //!   effect.
 
@@ -68,6 +68,21 @@ pub async fn call_large(
             return Ok(response);
         }
     }
+    call_in_bulk(transport, clock, (peer, service), request, deadline).await
+}
+
+/// Sends `request` exactly once, as a bulk transfer. Use this function for a request that is not
+/// read-only and whose response may exceed the frame size limit.
+///
+/// # Errors
+/// Returns the same errors as [`Transport::call`].
+pub async fn call_in_bulk(
+    transport: &dyn Transport,
+    clock: &dyn Clock,
+    (peer, service): (NodeId, ServiceId),
+    request: Message,
+    deadline: Monotonic,
+) -> Result<Message, PeerError> {
     LARGE_CALLS.inc();
     let transfer = Box::pin(transfer(transport, (peer, service), request, deadline));
     let response = timeout_at(clock, deadline, transfer).await;

@@ -67,7 +67,8 @@ pub use endpoint::QuicLimits;
 pub use error::NetError;
 pub use identity::PeerIdentity;
 pub use large_call::{
-    LARGE_CALL_BYTES_MAX, LargeCallResponder, LargeCallServer, call_large, inline_response,
+    LARGE_CALL_BYTES_MAX, LargeCallResponder, LargeCallServer, call_in_bulk, call_large,
+    inline_response,
 };
 pub use quic::{QuicConfig, QuicTransport};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, WeakSecret};

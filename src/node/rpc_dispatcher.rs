@@ -46,7 +46,7 @@ impl Handler for RpcDispatcher {
             REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
-            REGISTRY_SERVICE => self.catalog.serve(request).await,
+            REGISTRY_SERVICE => self.catalog.serve(request).await.map(inline_response),
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
@@ -63,12 +63,17 @@ impl Handler for RpcDispatcher {
     ) -> Result<(), HandlerError> {
         match service {
             BLOB_SERVICE => self.blobs.server().serve_bulk(header, stream).await,
-            MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE | OBJECT_HEALTH_SERVICE => {
+            MEMBERSHIP_SERVICE
+            | REPLICA_SERVICE
+            | REGISTRY_SERVICE
+            | REPAIR_SERVICE
+            | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.site().clock;
                 let received = self.large_calls.take_in(clock, context, &header, stream).await;
                 let (request, caller) = received?;
                 let response = match service {
                     MEMBERSHIP_SERVICE => self.membership.serve(request).await?,
+                    REGISTRY_SERVICE => self.catalog.serve(request).await?,
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     _ => self.coordinator.serve_replica(request).await?,

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::codec::{decode_message, encode_message};
 use crate::env::deadline_in;
-use crate::net::{HandlerError, Message, ServiceId};
+use crate::net::{HandlerError, Message, ServiceId, call_large};
 use crate::replication::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
 use crate::types::{BucketId, NodeId};
 
@@ -164,8 +164,10 @@ async fn call_peer_with_timeout<A: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<A, RegistryError> {
     let request = Message::from(encode_message(request)?);
-    let deadline = deadline_in(&*coordinator.site().clock, timeout);
-    let result = coordinator.transport().call(peer, REGISTRY_SERVICE, request, deadline).await;
+    let (transport, clock) = (&**coordinator.transport(), &*coordinator.site().clock);
+    let deadline = deadline_in(clock, timeout);
+    // The row of a large layout does not fit in one frame.
+    let result = call_large(transport, clock, (peer, REGISTRY_SERVICE), request, deadline).await;
     let response = result.map_err(|error| RegistryError::Unavailable {
         outcome: if error.certainly_not_done() { Outcome::None } else { Outcome::Unknown },
         reason: format!("{}: {error}", coordinator.peers().name_of(peer)),

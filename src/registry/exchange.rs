@@ -28,7 +28,9 @@ use crate::types::NodeId;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
-use super::replicated_tables::{TABLES, paxos_read, registry_row_write, tables_in};
+use super::replicated_tables::{
+    TABLES, has_layout_row, paxos_read, registry_row_write, tables_between,
+};
 use super::service::Registry;
 
 /// Interval between exchanges with a peer.
@@ -224,8 +226,8 @@ impl Registry {
     /// Merges all fully replicated tables from `peer`. Returns whether this node now has all
     /// committed rows known to `peer`.
     pub(super) async fn exchange_all(&self, peer: NodeId) -> Result<bool, RegistryError> {
-        let mut merged = true;
-        for table in tables_in(&*self.coordinator.layout()?) {
+        let (mut merged, pair) = (true, [self.coordinator.site().node, peer]);
+        for table in tables_between(&*self.coordinator.layout()?, pair) {
             merged &= self.exchange(peer, table).await?;
         }
         Ok(merged)
@@ -394,7 +396,12 @@ impl Registry {
     /// Returns an error if the peer does not respond or storage fails.
     pub async fn agrees_with(&self, peer: NodeId) -> Result<bool, RegistryError> {
         self.exchange_all(peer).await?;
-        for table in tables_in(&*self.coordinator.layout()?) {
+        let layout = self.coordinator.layout()?;
+        if has_layout_row(&layout) {
+            // A node that is catching up may not know the current voters, so it merges every copy.
+            self.exchange(peer, TableId::Layouts).await?;
+        }
+        for table in tables_between(&layout, [self.coordinator.site().node, peer]) {
             if !self.digests_match(peer, table).await? {
                 return Ok(false);
             }

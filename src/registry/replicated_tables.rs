@@ -24,11 +24,24 @@ use super::service::Registry;
 /// The fully replicated tables of the registry.
 pub(super) const TABLES: [TableId; 2] = [TableId::Buckets, TableId::Credentials];
 
-/// Returns [`TABLES`], plus the layouts table if the membership has ever changed. Only the metadata
-/// voters need that table.
-pub(super) fn tables_in(layout: &Layout) -> impl Iterator<Item = TableId> {
-    let has_changed = layout.course().deciders.is_some() || layout.version().0 > 1;
-    TABLES.into_iter().chain(has_changed.then_some(TableId::Layouts))
+/// Returns whether the layouts table is in use, which is the case once the layout has changed.
+pub(super) fn has_layout_row(layout: &Layout) -> bool {
+    layout.course().deciders.is_some() || layout.version().0 > 1
+}
+
+/// Returns the tables that two members keep identical: [`TABLES`], plus the layouts table if both
+/// are metadata voters or were before the current voter change. Other members do not need that
+/// table, and comparing it would send them the whole layout after every change.
+pub(super) fn tables_between(
+    layout: &Layout,
+    pair: [NodeId; 2],
+) -> impl Iterator<Item = TableId> + use<> {
+    let voters = layout.deciders();
+    let is_voter = |node: &NodeId| {
+        voters.nodes.contains(node) || voters.shift.before.iter().any(|former| former.node == *node)
+    };
+    let shares_layouts = has_layout_row(layout) && pair.iter().all(is_voter);
+    TABLES.into_iter().chain(shares_layouts.then_some(TableId::Layouts))
 }
 
 /// Placeholder replication factor for rows of these tables. It is not used for counting replicas.

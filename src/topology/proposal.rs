@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::codec::{decode_format, encode_format};
 use crate::env::probe;
-use crate::membership::BootstrapError;
+use crate::membership::{BootstrapError, LAYOUT_BYTES_MAX};
 use crate::replication::{
     ChangeOutcome, NewRow, Outcome, ReadDetail, ReplicationError, RowContents, RowKey, RowToChange,
     TableId,
@@ -105,6 +105,14 @@ impl Topology {
         let next = Arc::new(layout.succeeded(next)?);
         let encoded =
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;
+        // The local voter would accept a larger layout, which no later round could send to the others.
+        if encoded.len() > LAYOUT_BYTES_MAX {
+            return Err(TopologyError::Refused(format!(
+                "cannot change the layout: it would take {} bytes, but the limit is \
+                 {LAYOUT_BYTES_MAX}; wait until the current rebalance has finished",
+                encoded.len()
+            )));
+        }
         let record = LayoutRow::new(next.version(), encoded);
         let (first, known) = (LayoutVersion(1), layout.version());
         let update = move |current: Option<&LayoutRow>, _: &Bytes| {

@@ -7,9 +7,12 @@ use super::bootstrap::{MembershipReply, MembershipRequest};
 use super::gossip::Liveness;
 use super::identity::Identity;
 use super::incarnations::{IncarnationRecord, LivenessMarker};
+use super::layout_delta::LayoutDelta;
 use super::rejoin::{FormerMember, MemberLookup};
+use crate::codec::decode_format;
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, messages, outcome_of, stored_values};
+use crate::ring::Layout;
 use crate::types::{ClusterId, DiskId, NodeId};
 
 const NODE: NodeId = NodeId::from_bytes([1; 16]);
@@ -17,12 +20,16 @@ const NODE: NodeId = NodeId::from_bytes([1; 16]);
 #[test]
 fn requests_and_responses() {
     let layout = Bytes::from(crate::fuzz::fixture("format-1/layout.hex"));
+    let base = decode_format::<Layout>(&layout).unwrap();
+    let delta = LayoutDelta::between(&base, &base.succeeded(base.successor()).unwrap()).unwrap();
     let address = "10.0.0.1:9002".parse().unwrap();
     messages(
         "membership requests",
         &[
             MembershipRequest::Install { layout: layout.clone() },
             MembershipRequest::Fetch,
+            MembershipRequest::InstallDelta { delta: delta.clone() },
+            MembershipRequest::FetchAfter { base: delta.base },
             MembershipRequest::Propose { expected: 3, partitions: 64, patience_millis: 1 },
             MembershipRequest::Clock { about: NODE },
             MembershipRequest::WhoWas { name: "n1".to_owned(), address },
@@ -42,6 +49,7 @@ fn requests_and_responses() {
         &[
             MembershipReply::Proposed { layout: layout.clone() },
             MembershipReply::Layout { layout: Some(layout) },
+            MembershipReply::Delta { delta },
             MembershipReply::Refused { reason: "why".to_owned() },
             MembershipReply::Clock {
                 wall: UnixMillis(7),

@@ -20,12 +20,13 @@ use crate::consensus::{
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, deadline_in, metrics, probe};
 use crate::membership::Liveness;
+use crate::replication::quorum::CallRoute;
 use crate::replication::quorum::level::{Level, ServiceLevel};
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::replication::replica::message::{ReplicaReply, ReplicaRequest, WireRowKey};
 use crate::replication::replica::row_key::RowKey;
-use crate::replication::replica::table::Schema;
+use crate::replication::replica::table::{Schema, TableId};
 use crate::replication::replica::votes::message::{Objection, PaxosRequest};
 use crate::replication::replica::votes::value::Value;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
@@ -116,8 +117,9 @@ impl Coordinator {
         let (layout, n, begun) =
             (driver.plan.keepers.epoch().0, driver.plan.n, driver.operation.begun);
         let vote = ReplicaRequest::Vote { layout, electorate: number, row, n, begun, ask: body };
+        let route = driver.route();
         async move {
-            let voted = match coordinator.call_replica(to, &vote, inline).await {
+            let voted = match coordinator.call_replica_by(route, to, &vote, inline).await {
                 Ok((ReplicaReply::Voted { answer }, inline)) => Ok((*answer, inline)),
                 Ok((other, _)) => {
                     Err(VoteResult::NotDelivered(FailureCause::Rejected(other.reason())))
@@ -284,6 +286,15 @@ impl ProposerDriver {
             self.responses.push(vote);
         }
         Ok(())
+    }
+
+    /// Returns the route of the current request. A promise contains the accepted value, and a layout
+    /// can exceed the frame size. Such a `Prepare` is then repeated in bulk, and the replica rejects
+    /// the duplicate. Retries therefore start in bulk. The first attempt does not, so that small
+    /// layouts do not depend on the bulk connections.
+    fn route(&self) -> CallRoute {
+        let may_be_large = self.row.table == TableId::Layouts && self.is_preparing;
+        if may_be_large && self.request_number > 1 { CallRoute::Bulk } else { CallRoute::BySize }
     }
 
     const fn is_rewrite(&self) -> bool {

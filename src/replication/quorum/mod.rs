@@ -42,7 +42,7 @@ use tokio::sync::Semaphore;
 use crate::codec::{decode_message, encode_message};
 use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::membership::{LayoutHolder, Liveness};
-use crate::net::{HandlerError, Message, PeerError, Transport, call_large};
+use crate::net::{HandlerError, Message, PeerError, Transport, call_in_bulk, call_large};
 use crate::ring::{Epoch, Layout, Partition};
 use crate::types::NodeId;
 
@@ -68,6 +68,15 @@ pub use write::{NewWrite, WriteReceipt};
 
 /// The longest delay that [`QuorumCoordinator::unresponsive_at`] adds.
 const UNRESPONSIVE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+
+/// The way in which a request reaches a replica.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::replication) enum CallRoute {
+    /// In one frame if the request and its response fit. Otherwise, as a bulk transfer.
+    BySize,
+    /// As a bulk transfer, so that the request runs only once even if its response is large.
+    Bulk,
+}
 
 /// The timeouts of a coordinator.
 #[derive(Clone, Copy, Debug)]
@@ -297,6 +306,17 @@ impl QuorumCoordinator {
         request: &ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), PeerError> {
+        self.call_replica_by(CallRoute::BySize, peer, request, attachment).await
+    }
+
+    /// Works like [`Self::call_replica`], but lets the caller choose the route.
+    pub(in crate::replication) async fn call_replica_by(
+        &self,
+        route: CallRoute,
+        peer: NodeId,
+        request: &ReplicaRequest,
+        attachment: Bytes,
+    ) -> Result<(ReplicaReply, Bytes), PeerError> {
         if peer == self.context.node {
             return self.call_local_replica(request.clone(), attachment).await;
         }
@@ -304,8 +324,11 @@ impl QuorumCoordinator {
             .map_err(|error| PeerError::Refused { peer, reason: error.to_string() })?;
         let message = Message { body: body.into(), attachment };
         let (transport, clock) = (&*self.transport, &*self.context.clock);
-        let service = (peer, REPLICA_SERVICE);
-        let response = call_large(transport, clock, service, message, self.deadline()).await?;
+        let (service, deadline) = ((peer, REPLICA_SERVICE), self.deadline());
+        let response = match route {
+            CallRoute::BySize => call_large(transport, clock, service, message, deadline).await,
+            CallRoute::Bulk => call_in_bulk(transport, clock, service, message, deadline).await,
+        }?;
         self.last_responses.record(peer, self.context.clock.monotonic());
         let reply = decode_message::<ReplicaReply>(&response.body)
             .map_err(|error| PeerError::Failed { peer, reason: error.to_string() })?;
