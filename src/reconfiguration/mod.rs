@@ -32,16 +32,24 @@
 //!    never while a former replica may still hold data.
 //!
 //! # Model coverage
-//! The model in `tests/consensus_model/` explores consecutive changes on one key with one
-//! replication factor, and plants a fault for each invariant. The model and the nodes both run
+//! The model in `tests/consensus_model/reconfiguration/` explores consecutive changes on one key
+//! with one replication factor, and plants a fault for each invariant. The changes include widening
+//! from three replicas to five and narrowing back. The model and the nodes both run
 //! [`ReplicaAssignments`], [`Vote`], the Paxos acceptor and proposer, and the functions in
 //! `rules.rs`.
 //!
-//! The model does not cover how a node obtains the inputs of these rules. The model keeps a
-//! replica's state in a [`ReplicaState`], whereas a node uses its layout and its stored state. The
-//! model also has its own simplified anti-entropy. It does not run the rebalance planner,
-//! [`advance`], which is covered by property tests. Only the simulation and the end-to-end tests
-//! exercise the complete node.
+//! A second model in its `splits/` directory divides a partition between two keys, with one move
+//! before or after the split. It runs [`SplitBuilder`], the lookups of
+//! [`Layout`](crate::ring::Layout) and the functions in `rules.rs`, but has no ballots. It plants
+//! faults for invariants 1 to 3 of `splits.rs`, and for the rules that a node follows when it
+//! activates a split. It does not cover the removal of a deleted shard's ranges.
+//!
+//! The models do not cover how a node obtains the inputs of these rules. The first model keeps a
+//! replica's state in a [`ReplicaState`], whereas a node uses its layout and its stored state. Both
+//! models have their own simplified anti-entropy, and the split model has its own version of the
+//! state that a new partition inherits. Neither runs the rebalance planner, [`advance`], which is
+//! covered by property tests. Only the simulation and the end-to-end tests exercise the complete
+//! node.
 //!
 //! # Differences between a node and the model
 //! A node is stricter in two cases. It drops a row only after *all* replicas have the row and its
@@ -73,8 +81,9 @@ pub use assignments::{
     ProposedReplica, ReassignmentError, ReplicaAssignment, ReplicaAssignments, ReplicaProgress,
 };
 pub use replica_state::{ReplicaState, ReplicaStatus};
-pub use rules::PurgeAgreement;
-pub(crate) use rules::{has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts};
+pub use rules::{
+    PurgeAgreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,
+};
 pub use splits::{SplitBuilder, SplitError};
 pub use steps::{MoveProgress, StepInput, advance, advance_with_min_length};
 pub use vote::Vote;

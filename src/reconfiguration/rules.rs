@@ -1,6 +1,6 @@
 //! Safety rules that the model checker and the nodes share.
 //!
-//! Each rule is a pure function. The model checker calls it through
+//! Each rule is a pure function. The model checker calls it directly or through
 //! [`ReplicaState`](super::ReplicaState). A node calls it with inputs from its layout and its
 //! stored state. The [parent module](super) lists the differences between the two callers.
 
@@ -25,7 +25,8 @@ pub struct PurgeAgreement {
 ///
 /// `assigned_in` is the epoch in which its current assignment began. `caught_up_for` is the epoch
 /// of the last assignment for which the replica caught up.
-pub(crate) fn replica_counts(assigned_in: Epoch, caught_up_for: Option<Epoch>) -> bool {
+#[must_use]
+pub fn replica_counts(assigned_in: Epoch, caught_up_for: Option<Epoch>) -> bool {
     caught_up_for == Some(assigned_in)
 }
 
@@ -33,7 +34,8 @@ pub(crate) fn replica_counts(assigned_in: Epoch, caught_up_for: Option<Epoch>) -
 ///
 /// `merged` are the replicas whose rows and promises it has merged in this epoch. `local` is the
 /// replica itself if its own data counted in the previous epoch.
-pub(crate) fn has_merged_enough(
+#[must_use]
+pub fn has_merged_enough(
     assignments: &ReplicaAssignments,
     merged: &BTreeSet<NodeId>,
     local: Option<NodeId>,
@@ -45,7 +47,8 @@ pub(crate) fn has_merged_enough(
 ///
 /// `counting` are the replicas that count toward quorums. `merged_by` are the replicas that have
 /// merged the data in this epoch.
-pub(crate) fn may_drop_replica(
+#[must_use]
+pub fn may_drop_replica(
     assignments: &ReplicaAssignments,
     node: NodeId,
     counting: &BTreeSet<NodeId>,
@@ -58,10 +61,8 @@ pub(crate) fn may_drop_replica(
 }
 
 /// Returns whether the tombstones that `agreement` covers may be purged (invariant 8).
-pub(crate) fn may_purge_tombstones(
-    assignments: &ReplicaAssignments,
-    agreement: &PurgeAgreement,
-) -> bool {
+#[must_use]
+pub fn may_purge_tombstones(assignments: &ReplicaAssignments, agreement: &PurgeAgreement) -> bool {
     agreement.epoch == assignments.epoch
         && assignments.leaving.is_empty()
         && assignments.electorate().is_everybody(&agreement.owners)

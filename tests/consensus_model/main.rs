@@ -63,7 +63,7 @@ fn explore<M>(
     model: M,
     sometimes: Vec<&'static str>,
     states_max: usize,
-    violation: fn(&M::State) -> String,
+    violation: impl Fn(&M::State) -> String,
 ) -> SearchResult
 where
     M: Model + Send + Sync + 'static,

@@ -8,6 +8,7 @@
 //! tests then break each rule in turn, and require the search to find a violation.
 
 mod plan;
+mod splits;
 mod suite;
 mod world;
 

@@ -205,6 +205,7 @@ macro_rules! faults {
         }
     };
 }
+pub(crate) use faults;
 
 faults! {
     /// A joining replica counts as soon as it is assigned.
@@ -244,4 +245,9 @@ faults! {
     FloorLeftBehind,
     /// Nodes adopt assignments that only one metadata voter accepted.
     SeatFromAVote,
+    /// A coordinator takes the number of replicas from the bucket's replication factor, although
+    /// the range has been widened.
+    BucketFactorUsed,
+    /// A narrowed range lists only as many previous replicas as it has replicas now.
+    PreviousReplicasTruncated,
 }

@@ -30,6 +30,7 @@ pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = one_change();
     plans.extend(several_changes());
     plans.extend(other_replica_counts());
+    plans.extend(widening_and_narrowing());
     plans.extend(former_replicas());
     plans
 }
@@ -171,6 +172,26 @@ fn other_replica_counts() -> Vec<Plan> {
     ]
 }
 
+/// Returns plans in which a range gains or loses one replica at a time.
+fn widening_and_narrowing() -> Vec<Plan> {
+    let [three, four, five]: [&[u8]; 3] = [&[1, 2, 3], &[1, 2, 3, 4], &[1, 2, 3, 4, 5]];
+    let plan = Plan::new;
+    let (ahead, late) = (swap(1, 3).at((5, 5)), blind(2).at((3, 3)));
+    // The swap's promise must reach the joining replicas, or the put overtakes the swap.
+    let across = [during(0, ahead.reaching(0b110)), during(2, late.reaching(0b1_1001))];
+    let narrowing = [during(0, ahead.reaching(0b1110)), during(1, late)];
+    vec![
+        with_riskiest_holders(plan("three, four", &[three, four], &competing_writes())),
+        with_riskiest_holders(plan("three, four, five", &[three, four, five], &one_put())),
+        with_riskiest_holders(plan("three, four, five, swap, put", &[three, four, five], &across)),
+        with_riskiest_holders(Plan {
+            settles: true,
+            ..plan("three, four, three", &[three, four, &[1, 2, 4]], &one_put())
+        }),
+        Plan { initial_holders: vec![0b1110], ..plan("four, three", &[four, three], &narrowing) },
+    ]
+}
+
 /// Returns plans in which data remains on former replicas or fallback nodes.
 fn former_replicas() -> Vec<Plan> {
     let moved: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4]];
@@ -233,6 +254,10 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::ChangeUnproven, "three, two, one"),
     (Fault::PromisesUnproven, "three, two, one, late handover"),
     (Fault::SeveralLeave, "five, four, three"),
+    (Fault::PromisesLeftBehind, "three, four, five, swap, put"),
+    (Fault::BucketFactorUsed, "three, four, five"),
+    (Fault::ChangeUnproven, "five, four, three"),
+    (Fault::PreviousReplicasTruncated, "five, four, three"),
     (Fault::DropBeforeProof, "a former owner drops its copy"),
     (Fault::PurgeWhileMoving, "a former owner's write, a purge"),
     (Fault::FloorLeftBehind, "a delete is purged"),

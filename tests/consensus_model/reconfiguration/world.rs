@@ -233,13 +233,16 @@ impl Plan {
         {
             return None;
         }
-        let next = match self.has_fault(Fault::SeveralLeave) {
+        let mut next = match self.has_fault(Fault::SeveralLeave) {
             true => forced(now, self.replicas.last()?),
             false => {
                 let proposed = self.proposed_replicas(replicas, now);
                 now.next(&proposed, &progress, epoch_after(now, PROPOSER_NONCES[0])).ok()?
             }
         };
+        if self.has_fault(Fault::PreviousReplicasTruncated) {
+            next.before.truncate(next.owners.len());
+        }
         let rival = self.rival.as_ref().filter(|_| at + 1 == self.replicas.len());
         let rival = rival.and_then(|replicas| {
             now.next(
@@ -260,7 +263,11 @@ impl Plan {
     fn begin(&self, state: &mut ModelState, op: usize, epoch: usize) {
         let planned = self.operations[op].op;
         let id = OperationId::from_bytes([op as u8 + 2; 16]);
-        let electorate = Arc::new(state.assignments[epoch].electorate());
+        let mut assignments = (*state.assignments[epoch]).clone();
+        if self.has_fault(Fault::BucketFactorUsed) {
+            assignments.owners.truncate(self.replicas[0].len());
+        }
+        let electorate = Arc::new(assignments.electorate());
         let mut coordinator = Proposer::new(self.rules(), id, planned.intent, electorate);
         let step = start_attempt(&mut coordinator, planned.start, ballot(op, planned.times.0));
         let after = state.finished();
