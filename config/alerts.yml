@@ -13,6 +13,16 @@ groups:
         for: 5m
         annotations:
           summary: "Nodes down: {{ $value }}. Run 'quorate status' to identify them, and restart them."
+      - alert: QuorateHealingBlocked
+        expr: max without (instance) (quorate_healing_members{state="blocked"}) > 0
+        for: 5m
+        annotations:
+          summary: "Nodes that are down and whose data cannot be re-replicated: {{ $value }}. Run 'quorate node list' to see why."
+      - alert: QuorateNodeOut
+        expr: max without (instance) (quorate_healing_members{state="out"}) > 0
+        for: 1d
+        annotations:
+          summary: "Nodes that have been marked out for a day: {{ $value }}. They block tombstone purges, so start, remove or replace them."
       - alert: QuorateNotHeard
         # Without metrics, none of the other rules can fire.
         expr: absent(quorate_disk_bytes)

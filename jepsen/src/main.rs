@@ -101,7 +101,7 @@ struct MatrixArgs {
     /// Comma-separated fault mixes. A mix is fault names joined with `+`, or letters: s (degraded
     /// links), c (clocks), m (power and disks), d (processes), p (network partitions), r
     /// (membership changes), x (data corruption).
-    #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,cp,cdp,dpr,scmdp")]
+    #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,scmdp")]
     mixes: Vec<Mix>,
     #[command(flatten)]
     size: ClusterArgs,
@@ -185,7 +185,7 @@ struct RunArgs {
     /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
     /// multipart, siblings, kv-register or versions.
     workload: Workload,
-    /// Faults to inject: any of the letters scmdprx, fault names joined with `+`, or none.
+    /// Faults to inject: any of the letters scmdprxo, fault names joined with `+`, or none.
     mix: Mix,
     #[command(flatten)]
     size: ClusterArgs,

@@ -142,13 +142,15 @@ pub enum Tuning {
     /// Short deadlines, small segments, and frequent repair, purging, garbage collection and
     /// scrubbing.
     Hasty,
+    /// Like `Hasty`, and members are marked out and taken back in within seconds.
+    Healing,
 }
 
 impl Tuning {
     const fn cluster_settings(self) -> &'static str {
         match self {
             Self::Usual => "",
-            Self::Hasty => "partitions = 64\n",
+            Self::Hasty | Self::Healing => "partitions = 64\n",
         }
     }
 
@@ -158,6 +160,12 @@ impl Tuning {
             Self::Hasty => {
                 "[limits]\nrequest_deadline = \"6s\"\n\n\
                  [repair]\ninterval = \"10s\"\npurge_lag = \"20s\"\n\n\
+                 [store]\nsegment_size = \"4MiB\"\nread_grace = \"15s\"\nscrub_interval = \"10s\"\n"
+            }
+            Self::Healing => {
+                "[limits]\nrequest_deadline = \"6s\"\n\n\
+                 [repair]\ninterval = \"10s\"\npurge_lag = \"20s\"\n\
+                 out_after = \"2s\"\nin_after = \"3s\"\n\n\
                  [store]\nsegment_size = \"4MiB\"\nread_grace = \"15s\"\nscrub_interval = \"10s\"\n"
             }
         }

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use futures_util::future::join_all;
 use quorate::env::{Clock, OsClock};
 use quorate::topology::{
-    DangerPolicy, LayoutInfo, PlanReport, StageRequest, StagedChange, Transfers,
+    DangerPolicy, HealingReport, LayoutInfo, PlanReport, StageRequest, StagedChange, Transfers,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -106,6 +106,41 @@ impl Operator {
     /// Returns the newest layout that any node reports.
     pub async fn layout(&self) -> Option<LayoutInfo> {
         self.layouts().await.into_iter().next().map(|(_, layout)| layout)
+    }
+
+    /// Returns the node numbers of the members that are marked out in the newest layout.
+    pub async fn out_members(&self) -> Vec<usize> {
+        let Some((node, _)) = self.layouts().await.into_iter().next() else { return Vec::new() };
+        let report = self.query::<HealingReport>(node, "/v1/nodes").await;
+        let members = report.into_iter().flat_map(|report| report.members);
+        let out = members.filter(|member| member.out_since_unix_ms.is_some());
+        out.filter_map(|member| member.name.strip_prefix('n')?.parse().ok()).collect()
+    }
+
+    /// Waits until every member that was marked out has been taken back in. It first lifts the
+    /// holds that earlier operations left behind: staged changes, and the maintenance periods that
+    /// follow a cancellation.
+    ///
+    /// # Errors
+    /// Returns an error if a member is still out, or a plan is still running, after `timeout`.
+    pub async fn await_all_in(&self, timeout: Duration) -> anyhow::Result<()> {
+        let began = self.clock.monotonic();
+        loop {
+            let layout = self.await_end(timeout).await?;
+            let out = self.out_members().await;
+            let Some(&member) = out.first() else { return self.await_end(timeout).await.map(drop) };
+            if self.clock.monotonic().since(began) > timeout {
+                let report = self.query::<HealingReport>(member, "/v1/nodes").await;
+                bail!("members {out:?} were not taken back in within {timeout:?}: {report:?}");
+            }
+            // A failed request is repeated in the next iteration.
+            if !layout.staged.is_empty() {
+                drop(self.post::<Value>(member, "/v1/layout/clear", &json!({})).await);
+            }
+            let path = format!("/v1/nodes/{}/maintenance", node_name(member));
+            drop(self.post::<Value>(member, &path, &json!({ "seconds": 0 })).await);
+            self.clock.sleep(POLL_INTERVAL * 4).await;
+        }
     }
 
     /// Replaces the staged changes with `changes` and returns the resulting plan.

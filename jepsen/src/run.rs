@@ -146,7 +146,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         nodes: config.nodes,
         spares: config.spares(),
         seed: config.seed,
-        tuning: Tuning::Hasty,
+        tuning: if config.mix.has(Kind::Out) { Tuning::Healing } else { Tuning::Hasty },
         clocks,
     };
     let mut testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
@@ -256,6 +256,11 @@ impl Runner<'_> {
         }
         self.await_availability(&context).await;
         self.requirements.progress_within = self.clock.monotonic().since(healed);
+        if self.config.mix.has(Kind::Out)
+            && let Err(error) = operator.await_all_in(REBALANCE_TIMEOUT).await
+        {
+            context.violation(format!("{error:#}"));
+        }
         if self.config.mix.changes_members() {
             self.await_members(testbed, &context, &operator).await?;
         }

@@ -68,6 +68,8 @@ pub const MARKS: &[&str] = &[
     "a joining replica waited for a row to be rewritten",
     "a last-write-wins write meets a ballot from a later bucket epoch",
     "a lifecycle rule expires a version",
+    "a member is marked out",
+    "a member is taken back in",
     "a member recovered an undistributed layout",
     "a member resolves a registry change that it accepted",
     "a merge combines concurrent values",

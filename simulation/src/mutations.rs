@@ -391,6 +391,72 @@ pub const TABLE: &[Entry] = &[
         2,
         "I11: BYTES_MISSING is reported although every object is complete",
     ),
+    test(
+        Mutation::OutByOneVoter,
+        ("healing", "restarted_voters_start_their_timers_again"),
+        2,
+        "a member is marked out although most voters have just restarted",
+    ),
+    test(
+        Mutation::OutDuringOutage,
+        ("healing", "zone_outage_marks_no_member_out_even_when_it_ends_unevenly"),
+        2,
+        "a member is marked out while its zone is down",
+    ),
+    test(
+        Mutation::OutageTimeCounts,
+        ("healing", "zone_outage_marks_no_member_out_even_when_it_ends_unevenly"),
+        2,
+        "the last member to return from a zone outage is marked out",
+    ),
+    test(
+        Mutation::OutWithoutSpare,
+        ("healing", "member_stays_in_if_an_erasure_code_needs_it"),
+        2,
+        "the status does not report that a code needs the member",
+    ),
+    test(
+        Mutation::OutWithoutSources,
+        ("healing", "member_stays_in_if_it_holds_the_only_replica"),
+        2,
+        "a plan starts that cannot finish",
+    ),
+    test(
+        Mutation::OutOntoFullDisks,
+        ("healing", "member_stays_in_if_its_data_does_not_fit"),
+        2,
+        "a plan moves data onto a full disk",
+    ),
+    test(
+        Mutation::OutOverOperator,
+        ("healing", "member_stays_in_while_an_operator_changes_the_layout"),
+        2,
+        "an automatic plan discards staged changes",
+    ),
+    test(
+        Mutation::OutInMaintenance,
+        ("healing", "maintenance_defers_marking_out_until_it_expires"),
+        2,
+        "a member in maintenance is marked out",
+    ),
+    test(
+        Mutation::OutBeforeUpgrade,
+        ("healing", "member_stays_in_until_all_members_are_upgraded"),
+        2,
+        "a layout is committed that an older member would reject",
+    ),
+    test(
+        Mutation::OutIsForgotten,
+        ("healing", "dead_member_is_marked_out_and_returns_without_resurrecting_data"),
+        2,
+        "I4: purges no longer wait for a member that holds old rows",
+    ),
+    test(
+        Mutation::RebuildIgnoresOut,
+        ("healing", "wiped_replica_waits_for_the_out_member_that_shared_its_writes"),
+        2,
+        "I2: a wiped replica counts with only one intact source",
+    ),
 ];
 
 /// Formats the list of planted bugs: the effect of each bug, the check that detects it, and the

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
+use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 use super::api::{
     BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, GrantRequest, HistoryQuery,
@@ -18,6 +18,7 @@ use super::encryption::{
 use super::error::{AdminError, ErrorKind};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
+use super::nodes::MaintenanceRequest;
 use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
@@ -61,6 +62,15 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Previews the cancellation of the running plan.
     async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
         Err(AdminError::new(super::ErrorKind::NotFound, "this node cannot preview a cancellation"))
+    }
+
+    /// Changes the maintenance period of the named member, if one is given, and returns the members
+    /// with their self-healing state.
+    async fn nodes(
+        &self,
+        _change: Option<(&str, MaintenanceRequest)>,
+    ) -> Result<HealingReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this node does not support self-healing"))
     }
 
     /// Returns each node's progress on the running plan.

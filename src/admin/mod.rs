@@ -17,6 +17,7 @@ mod encryption;
 mod error;
 mod layout;
 mod model;
+mod nodes;
 mod object_health;
 mod rebuild;
 mod repair;
@@ -46,6 +47,7 @@ pub use model::{
     NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,
     RingReport, Role, StoredHints, WithoutQuorum,
 };
+pub use nodes::MaintenanceRequest;
 pub use object_health::{
     BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,

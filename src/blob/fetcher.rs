@@ -48,6 +48,7 @@ use super::erasure::FragmentRebuilder;
 use super::error::BlobError;
 use super::extent::{LOCAL_SLOT, chunk_count};
 use super::extent_row::{ExtentRow, ExtentState};
+use super::fetch_order::RepairOrder;
 use super::fetch_queue::{FetchEntry, read_queue_page};
 use super::fetch_throttle::FetchThrottle;
 use super::reader::BlobReader;
@@ -217,32 +218,44 @@ impl ExtentFetcher {
         self.when_queued().telling(&fetched)
     }
 
-    /// Makes one pass over the fetch queue.
+    /// Makes one pass over the fetch queue, starting with the least redundant partitions.
     async fn fetch_queued(
         &self,
         clock: &Arc<dyn Clock>,
         backoffs: &mut Backoffs,
     ) -> Result<(), ReplicationError> {
         let has_queued = self.count_missing().await? > 0;
-        let mut from = has_queued.then(Vec::new);
+        let is_up = |node| !self.context.live_nodes(&[node]).is_empty();
+        let layout = self.context.coordinator.layout().ok().filter(|_| has_queued);
+        let order = layout.as_deref().map(|it| RepairOrder::of(it, is_up)).unwrap_or_default();
+        let urgency_of = |entry: &FetchEntry| {
+            let partition =
+                layout.as_deref().map(|it| entry.row.partition_near(it, entry.partition));
+            order.urgency(partition.unwrap_or(entry.partition))
+        };
         let mut next_backoffs = BTreeMap::new();
-        while let Some(start) = from {
-            let rows = self.context.coordinator.replica().rows();
-            let page = rows.scan_with(move |meta| read_queue_page(meta, start, PAGE_SIZE)).await?;
-            let now = clock.monotonic();
-            let mut due = Vec::new();
-            for entry in page.0 {
-                match backoffs.get(&entry.extent) {
-                    Some(backoff)
-                        if backoff.at > now && backoff.sources == self.sources_of(&entry) =>
-                    {
-                        next_backoffs.insert(entry.extent, *backoff);
+        for urgency in order.levels() {
+            let mut from = has_queued.then(Vec::new);
+            while let Some(start) = from {
+                let rows = self.context.coordinator.replica().rows();
+                let page = rows.scan_with(move |meta| read_queue_page(meta, start, PAGE_SIZE));
+                let (mut entries, next) = page.await?;
+                entries.retain(|entry| urgency_of(entry) == urgency);
+                let now = clock.monotonic();
+                let mut due = Vec::new();
+                for entry in entries {
+                    match backoffs.get(&entry.extent) {
+                        Some(backoff)
+                            if backoff.at > now && backoff.sources == self.sources_of(&entry) =>
+                        {
+                            next_backoffs.insert(entry.extent, *backoff);
+                        }
+                        _ => due.push(entry),
                     }
-                    _ => due.push(entry),
                 }
+                self.fetch_all(due, backoffs, &mut next_backoffs).await?;
+                from = next;
             }
-            self.fetch_all(due, backoffs, &mut next_backoffs).await?;
-            from = page.1;
         }
         if has_queued {
             self.count_missing().await?;

@@ -48,6 +48,7 @@ mod error;
 mod extent;
 mod extent_row;
 mod extent_write;
+mod fetch_order;
 mod fetch_queue;
 mod fetch_throttle;
 mod fetcher;
@@ -79,6 +80,7 @@ pub use extent::{
     ObjectName, Origin, extent_of, extent_row,
 };
 pub use extent_row::{ExtentRow, ExtentState};
+pub(crate) use fetch_order::RepairOrder;
 pub use fetch_queue::ExtentWriteHook;
 pub use fetcher::{ExtentFetcher, FetchStats};
 pub use probe::{ExtentProber, RoutedExtent, Share};

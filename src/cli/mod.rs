@@ -26,6 +26,7 @@ mod key;
 mod kv;
 mod layout;
 mod loss;
+mod maintenance;
 mod manual;
 mod minio;
 mod node;
@@ -139,7 +140,7 @@ enum Command {
     Status,
     /// Show how partitions are distributed across nodes
     Ring,
-    /// Add, remove, replace or rebuild nodes without downtime
+    /// List, add, remove, replace or rebuild nodes, or put them into maintenance
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// List, retire or replace the disks of one node (select it with --admin-url)

@@ -13,11 +13,14 @@ use crate::topology::{LayoutInfo, PlanReport, StageRequest};
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::layout::{NodeListArgs, ReplacementArgs, render_plan, report_commit};
+use super::maintenance::{self, MaintenanceArgs};
 use super::report::Report;
 use super::transfers::WaitArgs;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum NodeCommand {
+    /// List the members, and show why a member that is down has not been marked out
+    List,
     /// Add nodes that are running and waiting to join
     ///
     /// Adding several nodes with one command moves less data than adding them one at a time.
@@ -55,10 +58,15 @@ pub(super) enum NodeCommand {
         #[arg(long, short, hide = true)]
         yes: bool,
     },
+    /// Prevent a member from being marked out while you work on it
+    ///
+    /// The cluster re-replicates the data of a member that is down for longer than
+    /// repair.out_after. During a maintenance period, it waits for the member instead.
+    Maintenance(MaintenanceArgs),
 }
 
 /// Accepts only characters that are valid in node names, because the name becomes part of a URL.
-fn parse_member_name(name: &str) -> Result<String, &'static str> {
+pub(super) fn parse_member_name(name: &str) -> Result<String, &'static str> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     match !name.is_empty() && name.chars().all(is_valid) {
         true => Ok(name.to_owned()),
@@ -102,6 +110,8 @@ pub(super) async fn run(
         NodeCommand::Add { nodes, confirmation } => (nodes.into_additions(), confirmation),
         NodeCommand::Remove { nodes, confirmation } => (nodes.into_removals(), confirmation),
         NodeCommand::Replace { pair, confirmation } => (pair.into_replacement(), confirmation),
+        NodeCommand::List => return maintenance::list(admin, output).await,
+        NodeCommand::Maintenance(args) => return maintenance::run(admin, args, output).await,
         NodeCommand::Rebuild { node, yes: _ } => {
             let approval = admin.post(&format!("/v1/nodes/{node}/rebuild"), &()).await?;
             return Report::formatted(output, &approval, render_approval);

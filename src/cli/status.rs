@@ -4,9 +4,11 @@ use crate::admin::{
     ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress,
 };
 use crate::membership::Liveness;
+use crate::topology::{HealingMember, HealingReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::maintenance::state_suffix;
 use super::report::{Exit, Report};
 use super::table::{Table, format_duration, or_dash, percent};
 use super::transfers::progress_line;
@@ -19,10 +21,20 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
         HealthLevel::Warn => Exit::Warn,
         HealthLevel::Critical => Exit::Critical,
     };
-    Ok(Report::formatted(output, &status, render)?.exit(exit))
+    // The request fails on an earlier release, and before the cluster is initialized.
+    let healing = match output {
+        OutputFormat::Table => admin.get::<HealingReport>("/v1/nodes").await.ok(),
+        _ => None,
+    };
+    let text = healing.map_or_else(|| render(&status), |it| render_with(&status, &it.members));
+    Ok(Report::formatted(output, &status, |_| text)?.exit(exit))
 }
 
 pub(super) fn render(status: &ClusterStatus) -> String {
+    render_with(status, &[])
+}
+
+fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
     for finding in &status.health.findings {
         text.push_str(&format!("  {}: {}\n", finding.code, finding.summary));
@@ -38,7 +50,7 @@ pub(super) fn render(status: &ClusterStatus) -> String {
         ));
     }
     text.push('\n');
-    text.push_str(&nodes(status));
+    text.push_str(&nodes(status, healing));
     if let Some(next) = &status.next {
         text.push_str(&format!("\nNext: {next}\n"));
     }
@@ -58,7 +70,7 @@ fn cluster_line(status: &ClusterStatus) -> String {
     }
 }
 
-fn nodes(status: &ClusterStatus) -> String {
+fn nodes(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     let mut table = Table::new(&[
         "State",
         "Name",
@@ -75,7 +87,15 @@ fn nodes(status: &ClusterStatus) -> String {
         "ID",
     ]);
     for node in &status.nodes {
-        table.row(row(node));
+        let mut cells = row(node);
+        if let Some(member) = healing.iter().find(|member| member.node_id == node.node_id) {
+            if member.out_since_unix_ms.is_some() {
+                // The member is not a gateway, although it has no capacity for now.
+                cells[0] = cells[0].replace(" (gateway)", "");
+            }
+            cells[0].push_str(&state_suffix(member));
+        }
+        table.row(cells);
     }
     table.render()
 }

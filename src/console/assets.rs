@@ -47,6 +47,7 @@ const ASSETS: &[Asset] = assets![
     "editor.js",
     "format.js",
     "frame.js",
+    "healing.js",
     "icon.svg",
     "index.html",
     "integrity.js",

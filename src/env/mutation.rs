@@ -147,6 +147,28 @@ mutations! {
     LossUnrecorded = "loss-unrecorded",
     /// Unreferenced extents are counted as missing.
     GarbageCounts = "garbage-counts",
+    /// A member is marked out as soon as one metadata voter agrees.
+    OutByOneVoter = "out-by-one-voter",
+    /// Members are marked out during a zone outage or a network partition.
+    OutDuringOutage = "out-during-outage",
+    /// The duration of a zone outage counts toward the delay before a member is marked out.
+    OutageTimeCounts = "outage-time-counts",
+    /// A member is marked out although too few nodes remain for an erasure code.
+    OutWithoutSpare = "out-without-spare",
+    /// A member is marked out although its partitions have too few replicas to copy from.
+    OutWithoutSources = "out-without-sources",
+    /// A member is marked out although its data does not fit on the remaining disks.
+    OutOntoFullDisks = "out-onto-full-disks",
+    /// An automatic plan replaces an operator's plan or staged changes.
+    OutOverOperator = "out-over-operator",
+    /// A member is marked out during its maintenance period.
+    OutInMaintenance = "out-in-maintenance",
+    /// A member is marked out before all members have been upgraded.
+    OutBeforeUpgrade = "out-before-upgrade",
+    /// A member that is marked out is not recorded as a former replica of its partitions.
+    OutIsForgotten = "out-is-forgotten",
+    /// A wiped replica counts again without the data of a previous replica that is marked out.
+    RebuildIgnoresOut = "rebuild-ignores-out",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -13,6 +13,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use crate::consensus::tolerated_failures;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in};
 use crate::membership::{Liveness, facts};
 use crate::reconfiguration::ReplicaAssignments;
@@ -66,6 +67,24 @@ fn has_enough_sources(
         let has_all_sources = others().all(|replica| exchanged.contains_key(replica));
         !replicas.contains(&node) || counted >= sources_needed(replicas.len()) || has_all_sources
     })
+}
+
+/// Returns whether the rebuild of a partition must wait for a previous replica that is marked out.
+/// That replica may hold writes that only it and the rebuilding `node` acknowledged, so exchanges
+/// with all current replicas are not enough unless enough of these replicas count.
+fn needs_out_member(
+    layout: &Layout,
+    (partition, node): (Partition, NodeId),
+    replication_factors: &BTreeSet<usize>,
+    exchanged: &BTreeMap<NodeId, QuorumStatus>,
+) -> bool {
+    let mut before = layout.shift(partition).into_iter().flat_map(|it| &it.before);
+    let mut counted = exchanged.clone();
+    counted.retain(|_, status| *status == QuorumStatus::Counted);
+    let replica_set = ReplicaSet::of(layout, partition);
+    before.any(|assignment| layout.course().is_out(assignment.node))
+        && !has_enough_sources(replica_set.all(), node, replication_factors, &counted)
+        && !is_planted(Mutation::RebuildIgnoresOut)
 }
 
 /// Returns whether the partition's rows with replication factor `n` are lost. They are lost if the
@@ -294,7 +313,9 @@ impl Node {
             let exchanged = self.repair.exchanged(partition);
             let node = self.coordinator.site().node;
             let factors = replication_factors.iter().map(|n| replica_set.owners(*n).len());
-            if !has_enough_sources(replica_set.all(), node, &factors.collect(), &exchanged)
+            let factors: BTreeSet<usize> = factors.collect();
+            if !has_enough_sources(replica_set.all(), node, &factors, &exchanged)
+                || needs_out_member(&layout, (partition, node), &factors, &exchanged)
                 || !exchanged.keys().all(|source| synced.contains(source))
                 || self.blobs.fetcher().has_recoverable_backlog(partition).await?
             {

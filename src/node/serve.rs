@@ -163,6 +163,7 @@ impl RunningNode {
         )
         .await
         .context("cannot start the node")?;
+        node.topology.configure_healing(config.repair.healing());
         if let Some(vault) = VaultClient::of(&config.vault, &node)? {
             node.workers.start([vault.watcher()]);
             node.catalog.rely_on_keeper(vault);

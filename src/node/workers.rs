@@ -32,6 +32,7 @@ impl Node {
         self.workers.start(self.repair.workers());
         self.workers.start([self.repair.split_worker()]);
         self.workers.start(self.topology.workers());
+        self.workers.start([self.topology.healing_worker()]);
         self.workers.start([self.membership.worker(), self.checkpointer()]);
         self.workers.start([self.quorum_watcher()]);
         self.workers.start([

@@ -57,14 +57,12 @@
 //!
 //! A node is less strict in the following cases, which the model does not check:
 //! - *Wiped disks.* A node keeps its assignments and rebuilds their replicas, instead of waiting
-//!   for a new epoch (invariant 6). During the rebuild it is excluded from quorums. However, it
-//!   still reports to the rebalance that its replicas count, and it treats its own data as a merge
-//!   source.
+//!   for a new epoch (invariant 6). During the rebuild it is excluded from quorums and is not a
+//!   merge source. A rebuilt replica counts once it has merged all other replicas, even if too few
+//!   of them count, unless a previous replica is marked out and may still return.
 //! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
-//!   has merged all other previous replicas, even if invariant 3 requires more.
-//! - *Handoff.* A node does not check that all replicas count at the moment when it drops a row
-//!   (invariant 7). It normally waits for the reassignment to finish before it starts the handoff,
-//!   but the final sweep of a node that leaves the cluster does not wait.
+//!   has merged all other previous replicas, even if invariant 3 requires more. Such a plan also
+//!   does not wait for rebuilding replicas. Members that are marked out are never abandoned.
 //! - *Purging.* The coordinator of a repair round checks invariant 8 against the layout with which
 //!   the round started. The other replicas reject the purge if the epoch has changed since then,
 //!   but the coordinator still purges its local replica.

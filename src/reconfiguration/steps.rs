@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::majority;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{
     Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member,
     Partition, Reassignment, VoterSet,
@@ -174,6 +175,8 @@ pub(super) struct NextLayoutBuilder<'a> {
     length_min: usize,
     /// Abandoned members that are still down.
     pub(super) lost: BTreeSet<NodeId>,
+    /// Members that are abandoned or marked out, and are still down.
+    absent: BTreeSet<NodeId>,
     pub(super) next: LayoutDraft,
     pub(super) has_changed: bool,
     pub(super) reassigned: usize,
@@ -191,14 +194,18 @@ impl<'a> NextLayoutBuilder<'a> {
         let version = LayoutVersion(layout.version().0.saturating_add(1));
         let mut next = layout.successor();
         next.course.word = input.word;
-        let lost = layout.course().lost.iter().filter(|node| !input.told.contains_key(node));
+        let is_down = |node: &NodeId| !input.told.contains_key(node);
+        let lost: BTreeSet<NodeId> = layout.course().lost.iter().copied().filter(is_down).collect();
+        let out = layout.course().healing.out.keys().copied().filter(is_down);
+        let absent: BTreeSet<NodeId> = out.chain(lost.iter().copied()).collect();
         Self {
             layout,
             input,
             epoch: Epoch::of(version, input.word),
             max_replication_factor: input.copies.last().copied().unwrap_or(1),
             length_min: 0,
-            lost: lost.copied().collect(),
+            lost: if is_planted(Mutation::OutIsForgotten) { absent.clone() } else { lost },
+            absent,
             next,
             has_changed: false,
             reassigned: 0,
@@ -233,9 +240,9 @@ impl<'a> NextLayoutBuilder<'a> {
         if list.all() == wanted.all() {
             return;
         }
-        // Remove the replicas that hold no usable data first: abandoned nodes and unfinished joins.
+        // Remove the replicas that hold no usable data first: absent nodes and unfinished joins.
         let replicas = list.all().iter().take(self.max_replication_factor).copied();
-        let lost = replicas.filter(|node| self.lost.contains(node));
+        let lost = replicas.filter(|node| self.absent.contains(node));
         let removed =
             self.pending_joins(partition).chain(lost).find(|node| !wanted.all().contains(node));
         let after_removal = removed.map(|node| {
@@ -375,7 +382,7 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     /// Advances the metadata voter set by at most one step, replacing voters that are leaving the
-    /// cluster.
+    /// cluster or are marked out.
     fn advance_voters(&mut self) {
         let voters = self.layout.deciders();
         let assignments = ReplicaAssignments::of_deciders(&voters);
@@ -417,15 +424,16 @@ impl<'a> NextLayoutBuilder<'a> {
     /// additional failure.
     fn next_voters(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
         let target = self.layout.course().goal.as_deref()?;
-        let members = target.members().iter().map(|member| member.node);
+        let stays =
+            |node: &NodeId| target.member(*node).is_some() && !self.layout.course().is_out(*node);
+        let members = target.members().iter().map(|member| member.node).filter(stays);
         let mut new = members.clone().filter(|node| {
             // Do not add a member that is down, because the change would have to wait for it.
             !current.contains(node) && self.input.told.contains_key(node)
         });
         let mut next = current.to_vec();
-        let stays = |node: &NodeId| target.member(*node).is_some();
         let is_up = |node: &NodeId| self.input.told.contains_key(node);
-        // Abandoned voters leave first, starting with one that was still joining. If a running
+        // Absent voters leave first, starting with one that was still joining. If a running
         // voter left before them, the remaining voters might lack a majority, and no further step
         // could be decided.
         let is_joining = |node: &NodeId| {
@@ -433,7 +441,7 @@ impl<'a> NextLayoutBuilder<'a> {
             assignments.newcomers().any(|slot| slot.node == *node)
         };
         let order = |(_, node): &(usize, &NodeId)| {
-            let is_lost = self.lost.contains(node);
+            let is_lost = self.absent.contains(node);
             (!(is_lost && is_joining(node)), !is_lost)
         };
         let leaving = current.iter().enumerate().filter(|(_, node)| !stays(node));
@@ -468,7 +476,7 @@ impl<'a> NextLayoutBuilder<'a> {
         }
         let is_at_target = |partition| {
             self.layout.preference_list(partition) == target.preference_list(partition)
-                && self.layout.shift(partition).is_none_or(Reassignment::is_over)
+                && self.layout.shift(partition).is_none_or(|it| !self.layout.course().waits_for(it))
         };
         let stays = |member: &Member| target.member(member.node).is_some();
         let voters = self.layout.deciders();
@@ -487,6 +495,8 @@ impl<'a> NextLayoutBuilder<'a> {
             self.next.course.goal = None;
             self.next.course.lost = BTreeSet::new();
             self.next.course.origin = Vec::new();
+            self.next.course.automatic = false;
+            self.next.course.healing.origin_out.clear();
             self.has_changed = true;
         }
     }

@@ -23,6 +23,7 @@
 mod encoding;
 mod error;
 mod fragments;
+mod healing;
 mod layout;
 mod lookup;
 mod member;
@@ -46,6 +47,7 @@ mod property_tests;
 
 pub use error::LayoutError;
 pub use fragments::FragmentPlacement;
+pub use healing::{HealingState, OutMember};
 pub use layout::{Layout, LayoutVersion, MEMBERS_MAX, METADATA_VOTERS_MAX};
 pub use lookup::{BoundsChanges, Descent, PartitionBounds};
 pub use member::{Capacity, Member};

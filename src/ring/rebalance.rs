@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::healing::HealingState;
 use super::layout::{Layout, LayoutVersion};
 use super::member::Member;
 use super::splits::Splits;
@@ -183,6 +184,13 @@ pub struct Rebalance {
     /// The ring doublings and shard ranges.
     #[serde(rename = "r", default, skip_serializing_if = "Splits::is_default")]
     pub splits: Splits,
+    /// Whether the cluster started the current plan by itself. Self-healing may replace such a
+    /// plan, but never an operator's plan.
+    #[serde(rename = "a", default, skip_serializing_if = "std::ops::Not::not")]
+    pub automatic: bool,
+    /// The members that are marked out or in maintenance.
+    #[serde(rename = "m", default, skip_serializing_if = "HealingState::is_empty")]
+    pub healing: HealingState,
 }
 
 /// The contents of the next layout version, before validation.

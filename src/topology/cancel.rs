@@ -19,7 +19,8 @@ impl Topology {
             return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
         }
         let plan = self.plan_for_members(layout, layout.course().origin.clone())?;
-        Ok(Plan { is_cancellation: true, ..plan })
+        let (is_automatic, out) = (layout.course().automatic, &layout.course().healing.origin_out);
+        Ok(Plan { is_cancellation: true, is_automatic, out: out.clone(), ..plan })
     }
 
     /// Reports the effects of cancelling the running plan.
@@ -30,10 +31,15 @@ impl Topology {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
         let description = format!("cancel: restore the members {}", self.name_list(&members));
-        Ok(PlanReport {
-            staged: vec![StagedInfo { what: description }],
-            ..self.plan_report(layout, &plan)
-        })
+        let mut report = self.plan_report(layout, &plan);
+        if plan.is_automatic && plan.out != layout.course().healing.out {
+            report.warnings.push(
+                "the members that this plan marked out or took back in will be in maintenance for \
+                 24 hours, so that the plan does not start again"
+                    .to_owned(),
+            );
+        }
+        Ok(PlanReport { staged: vec![StagedInfo { what: description }], ..report })
     }
 
     /// Restores the members from before the running plan, unless that is dangerous.
@@ -56,7 +62,9 @@ impl Topology {
             if policy == DangerPolicy::Refused && !dangers.is_empty() {
                 return Err(TopologyError::Dangerous(dangers.join("; ")));
             }
-            self.start_plan(layout, plan, vec!["cancel".to_owned()])
+            let mut next = self.start_plan(layout, plan, vec!["cancel".to_owned()])?;
+            self.hold_cancelled_members(layout, &mut next);
+            Ok(next)
         };
         Ok(self.info(&*self.change(cancel).await?))
     }

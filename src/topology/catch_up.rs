@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use crate::env::{NextStep, Step, Worker, probe};
 use crate::reconfiguration::{ReplicaAssignments, has_merged_enough};
 use crate::replication::{METADATA_PARTITION, ReplicationError};
-use crate::ring::{Epoch, Layout, Partition, Reassignment};
+use crate::ring::{Epoch, Layout, Partition};
 
 use super::service::Topology;
 
@@ -170,10 +170,11 @@ impl Topology {
     }
 }
 
-/// Returns whether a rebalance or any reassignment is in progress.
+/// Returns whether a rebalance or any reassignment is in progress. The handoff by a member
+/// that is marked out does not count, because that member may never return.
 pub(super) fn is_rebalancing(layout: &Layout) -> bool {
     let rebalance = layout.course();
     rebalance.goal.is_some()
-        || !rebalance.shifts.values().all(Reassignment::is_over)
+        || rebalance.shifts.values().any(|reassignment| rebalance.waits_for(reassignment))
         || !layout.deciders().shift.is_over()
 }

@@ -35,6 +35,11 @@ impl Topology {
         self.record_layout_version(&layout);
         if !is_rebalancing(&layout) {
             let recovered = self.recover_undistributed_layout(&layout).await;
+            if self.has_returned_leaver(&layout) && self.driving_member(&layout) == Some(self.me())
+            {
+                // No plan waits for the handoff by this member, but tombstone purges do.
+                return NextStep::after(STANDBY_INTERVAL).telling(&self.step(&layout).await);
+            }
             return next.within(IDLE_INTERVAL).telling(&recovered);
         }
         if self.driving_member(&layout) != Some(self.me()) {
@@ -53,7 +58,7 @@ impl Topology {
 
     /// Returns the member that drives the rebalance: the first metadata voter that is up and has a
     /// writable disk.
-    fn driving_member(&self, layout: &Layout) -> Option<NodeId> {
+    pub(super) fn driving_member(&self, layout: &Layout) -> Option<NodeId> {
         let mut voters = layout.deciders().nodes.into_iter();
         voters.find(|node| self.is_up(*node) && self.takes_writes(*node))
     }

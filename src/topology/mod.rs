@@ -25,12 +25,14 @@
 //!   operator can cancel the plan or switch to another node.
 //! - *A leaving node is down at commit time.* The plan abandons the node and does not wait for it.
 //!   If that may lose acknowledged data, the plan lists the affected buckets and must be forced.
+//! - *A member stays down.* The cluster marks it out with an automatic plan (see `healing`).
 //! - *A member missed a layout.* It fetches the layout as soon as it learns of a later version.
 
 mod cancel;
 mod catch_up;
 mod driver;
 mod handoff;
+mod healing;
 mod loss;
 mod plan;
 mod precopy;
@@ -43,6 +45,7 @@ mod service;
 mod stall;
 mod uncounted;
 
+pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
 pub use record::LayoutRow;

@@ -11,7 +11,8 @@ use crate::env::deadline_in;
 use crate::membership::{Liveness, PeerState, facts, member_of};
 use crate::replication::Outcome;
 use crate::ring::{
-    Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, Rebalance,
+    Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, OutMember,
+    Rebalance,
 };
 use crate::types::{ByteCount, NodeId, Zone};
 
@@ -82,11 +83,15 @@ pub(super) struct Plan {
     pub(super) abandoned: BTreeSet<NodeId>,
     /// Whether the plan restores the former members. If so, fewer nodes or zones are not a danger.
     pub(super) is_cancellation: bool,
+    /// Whether the cluster starts the plan by itself, or the plan cancels such a plan.
+    pub(super) is_automatic: bool,
+    /// The members that are marked out once the plan is committed.
+    pub(super) out: BTreeMap<NodeId, OutMember>,
 }
 
 /// Returns whether a node is up and has published its startup facts through gossip. The node
 /// publishes its zone last.
-fn has_startup_facts(peer: &PeerState) -> bool {
+pub(super) fn has_startup_facts(peer: &PeerState) -> bool {
     peer.liveness == Liveness::Up && peer.facts.contains_key(facts::ZONE)
 }
 
@@ -136,7 +141,11 @@ impl Topology {
     }
 
     /// Finds a member by name or ID, even if it is down.
-    fn member<'a>(&self, members: &'a [Member], name: &str) -> Result<&'a Member, TopologyError> {
+    pub(super) fn member<'a>(
+        &self,
+        members: &'a [Member],
+        name: &str,
+    ) -> Result<&'a Member, TopologyError> {
         let names = self.coordinator.peers().names();
         let is_named = |member: &&Member| {
             names.get(&member.node).is_some_and(|own| own == name)
@@ -164,6 +173,12 @@ impl Topology {
         if cluster.is_some_and(|cluster| *cluster != layout.cluster().to_string()) {
             return Err(TopologyError::Refused(format!(
                 "{name} belongs to another cluster; wipe its data directory and restart it"
+            )));
+        }
+        let uses_healing = layout.course().automatic || !layout.course().healing.is_empty();
+        if uses_healing && facts::revision(&peer.facts) < facts::SCALING_REVISION {
+            return Err(TopologyError::Refused(format!(
+                "{name} runs a release that cannot read this cluster's layout; upgrade it first"
             )));
         }
         Ok(MemberChange::Put(member_of(&peer)))
@@ -199,6 +214,12 @@ impl Topology {
             }
             StagedChange::Set { node, capacity, zone } => {
                 let mut member = self.member(&members, node)?.clone();
+                if *capacity == Some(ByteCount(0)) && layout.course().is_out(member.node) {
+                    return Err(TopologyError::Refused(format!(
+                        "cannot make {node} a gateway while it is marked out; wait until it is \
+                         taken back in, or remove it"
+                    )));
+                }
                 member.capacity = capacity.map_or(member.capacity, capacity_of);
                 member.zone = zone.clone().unwrap_or(member.zone);
                 vec![MemberChange::Put(member)]
@@ -284,7 +305,10 @@ impl Topology {
         let is_leaving = |member: &&Member| target.member(member.node).is_none();
         let leaving_nodes = layout.members().iter().filter(is_leaving).map(|member| member.node);
         let abandoned = leaving_nodes.filter(|node| !self.is_up(*node)).collect();
-        Ok(Plan { members, target, abandoned, is_cancellation: false })
+        // A member stops being out when it is removed or is given a capacity.
+        let mut out = layout.course().healing.out.clone();
+        out.retain(|node, _| target.member(*node).is_some_and(|it| !it.capacity.owns()));
+        Ok(Plan { members, target, abandoned, is_cancellation: false, is_automatic: false, out })
     }
 
     /// Reports the effects of a commit as if the requested changes were also staged.
@@ -372,7 +396,7 @@ impl Topology {
         }
         for member in layout.members() {
             let (node, stays) = (member.node, plan.target.member(member.node).is_some());
-            if stays && !self.is_up(node) {
+            if stays && !self.is_up(node) && !plan.out.contains_key(&node) {
                 let name = self.name(node);
                 warnings.push(format!(
                     "{name} is down; moves that involve it will wait until it returns"
@@ -485,9 +509,12 @@ impl Topology {
         let at = self.coordinator.site().clock.wall().0;
         let version = LayoutVersion(layout.version().0.saturating_add(1));
         let mut next = with_rebalance_change(layout, |rebalance| {
-            if rebalance.goal.is_none() {
-                rebalance.origin = layout.members().to_vec();
+            // Cancelling a plan that replaced an automatic plan must not undo the automatic plan.
+            if rebalance.goal.is_none() || (rebalance.automatic && !plan.is_cancellation) {
+                rebalance.origin = Self::target_members(layout).to_vec();
+                rebalance.healing.origin_out = rebalance.healing.out.clone();
             }
+            (rebalance.automatic, rebalance.healing.out) = (plan.is_automatic, plan.out);
             // If the new plan keeps a member that was abandoned, that member is no longer
             // abandoned.
             rebalance.lost.retain(|node| plan.target.member(*node).is_none());
@@ -503,12 +530,15 @@ impl Topology {
         Ok(next)
     }
 
-    /// Rejects the plan unless every node is known to support membership changes. Nodes that the
-    /// plan abandons are exempt.
+    /// Rejects the plan unless every node is known to support membership changes. Nodes that are
+    /// abandoned or out are exempt. Automatic plans have already checked the feature revision.
     fn check_releases(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
         let peers = self.membership.gossip().peers();
         let nodes = layout.members().iter().chain(&plan.members).map(|member| member.node);
-        let nodes: BTreeSet<NodeId> = nodes.filter(|node| !plan.abandoned.contains(node)).collect();
+        let is_exempt = |node: &NodeId| {
+            plan.is_automatic || plan.abandoned.contains(node) || plan.out.contains_key(node)
+        };
+        let nodes: BTreeSet<NodeId> = nodes.filter(|node| !is_exempt(node)).collect();
         for node in nodes {
             let peer = peers.iter().find(|peer| peer.node == node);
             let is_known = |peer: &&PeerState| {
@@ -546,7 +576,10 @@ impl Topology {
 
 /// Returns the next layout with the same members and preference lists, and a modified rebalance
 /// state.
-fn with_rebalance_change(layout: &Layout, change: impl FnOnce(&mut Rebalance)) -> LayoutDraft {
+pub(super) fn with_rebalance_change(
+    layout: &Layout,
+    change: impl FnOnce(&mut Rebalance),
+) -> LayoutDraft {
     let mut next = layout.successor();
     change(&mut next.course);
     // A zero nonce marks a first layout, so no later layout may use it.

@@ -2,6 +2,7 @@
 //! still serve those partitions during the copy. When the node becomes a replica, it lacks only the
 //! most recent writes.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::blob::RepairOrder;
 use crate::env::{NextStep, Step, Worker};
 use crate::replication::{ReplicaSet, ReplicationError};
 use crate::ring::{Layout, Partition};
@@ -68,7 +70,9 @@ impl Topology {
             since.is_none_or(|since| now.since(since) >= REFRESH_INTERVAL)
         };
         let due = wanted.into_iter().filter(|(partition, _)| is_due(partition));
-        let due: Vec<(Partition, Option<NodeId>)> = due.collect();
+        let mut due: Vec<(Partition, Option<NodeId>)> = due.collect();
+        let order = RepairOrder::of(&layout, |node| self.is_up(node));
+        due.sort_by_key(|(partition, _)| Reverse(order.urgency(*partition)));
         for batch in due.chunks(CONCURRENT_COPIES) {
             let passes =
                 batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
@@ -131,6 +135,10 @@ impl Topology {
                     return Some((partition, None));
                 };
                 sources.retain(|node| self.is_up(*node));
+                // A member that is out may appear to be up without ever finishing its startup.
+                if sources.iter().any(|node| !layout.course().is_out(*node)) {
+                    sources.retain(|node| !layout.course().is_out(*node));
+                }
                 // Vary the source by partition to spread the load over the replicas.
                 let index = partition.as_u32() as usize % sources.len().max(1);
                 Some((partition, Some(*sources.get(index)?)))

@@ -4,7 +4,7 @@
 //! # Invariant
 //! A preference list must stay at least as long as the widest code that any bucket has used. This
 //! limit is lifted only after every member has reported, for the current layout, that it does not
-//! block the plan. Abandoned members need not report. All other steps of the plan continue
+//! block the plan. Members that are abandoned or out need not report. All other steps of the plan continue
 //! meanwhile, so that replicated data regains its redundancy without waiting for the re-encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,7 @@ impl Topology {
             Some(MemberProgress { progress: Some(_), transfer }) => {
                 transfer.reencoding.as_ref().is_some_and(|progress| !progress.blocks_plan)
             }
-            _ => layout.course().lost.contains(&node),
+            _ => layout.course().lost.contains(&node) || layout.course().is_out(node),
         };
         let may_shrink = layout.members().iter().all(|member| is_finished(member.node));
         if may_shrink { 0 } else { code.fragments() }

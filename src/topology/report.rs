@@ -155,7 +155,7 @@ pub struct Transfers {
     /// The progress of each member, sorted by name, followed by removed nodes that are still
     /// running.
     pub nodes: Vec<NodeTransfer>,
-    /// Members that did not respond, excluding abandoned ones.
+    /// Members that did not respond, excluding members that are abandoned or marked out.
     pub silent: Vec<String>,
 }
 
@@ -264,7 +264,7 @@ impl Topology {
             let replicas =
                 |layout| ReplicaSet::of(layout, *partition).owners(max_replication_factor).to_vec();
             replicas(layout) != replicas(target)
-                || layout.shift(*partition).is_some_and(|reassignment| !reassignment.is_over())
+                || layout.shift(*partition).is_some_and(|it| layout.course().waits_for(it))
         };
         layout.all_partitions().filter(is_unfinished).collect()
     }
@@ -363,6 +363,7 @@ impl Topology {
                     transfer: response.transfer,
                 }),
                 None if layout.course().lost.contains(&member.node) => {}
+                None if layout.course().is_out(member.node) => {}
                 None => silent.push(self.name(member.node)),
             }
         }

@@ -22,6 +22,7 @@ use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use crate::types::NodeId;
 
 use super::handoff::{CompletedSweep, HandoffState};
+use super::healing::{Healer, VoterView};
 use super::reencoding::Reencoder;
 use super::report::TransferProgress;
 use super::uncounted::UncountedReplicas;
@@ -44,6 +45,8 @@ enum TopologyRequest {
     /// Requests the partitions in which the node's replica does not count toward quorums. Earlier
     /// releases reject this request.
     Uncounted,
+    /// Requests the node's view of the members that are down. Earlier releases reject this request.
+    View,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,6 +65,9 @@ enum TopologyResponse {
     },
     Uncounted {
         partitions: BTreeSet<Partition>,
+    },
+    View {
+        view: VoterView,
     },
 }
 
@@ -114,6 +120,7 @@ pub struct Topology {
     pub(super) layout_changed: [Arc<Notify>; 4],
     /// The job that a membership change waits for before it shortens the preference lists.
     pub(super) reencoder: Arc<OnceLock<Arc<dyn Reencoder>>>,
+    pub(super) healer: Arc<Healer>,
 }
 
 impl Topology {
@@ -138,6 +145,7 @@ impl Topology {
             copying,
             layout_changed,
             reencoder: Arc::default(),
+            healer: Arc::default(),
         }
     }
 
@@ -205,7 +213,7 @@ impl Topology {
                 tracing::debug!(%node, %version, "a member reported a different layout version");
                 Some(MemberProgress { progress: None, transfer })
             }
-            TopologyResponse::Uncounted { .. } => None,
+            TopologyResponse::Uncounted { .. } | TopologyResponse::View { .. } => None,
         }
     }
 
@@ -221,7 +229,18 @@ impl Topology {
         }
         match self.call(node, &TopologyRequest::Uncounted).await? {
             TopologyResponse::Uncounted { partitions } => Some(partitions),
-            TopologyResponse::Progress { .. } | TopologyResponse::OtherLayout { .. } => None,
+            _ => None,
+        }
+    }
+
+    /// Returns a voter's view of the members that are down, or `None` if it does not respond.
+    pub(super) async fn query_view(&self, node: NodeId, layout: &Layout) -> Option<VoterView> {
+        if node == self.me() {
+            return Some(self.own_view(layout));
+        }
+        match self.call(node, &TopologyRequest::View).await? {
+            TopologyResponse::View { view } => Some(view),
+            _ => None,
         }
     }
 
@@ -244,15 +263,16 @@ impl Topology {
     /// Returns [`HandlerError`] if the request cannot be decoded or served.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let topology_request = decode_message::<TopologyRequest>(&request.body);
+        let layout =
+            || self.coordinator.layout().map_err(|error| HandlerError::Refused(error.to_string()));
         let reply = match topology_request
             .map_err(|error| HandlerError::Refused(error.to_string()))?
         {
             TopologyRequest::GetProgress { version } => self.progress_reply(version),
             TopologyRequest::Uncounted => {
-                let layout = self.coordinator.layout();
-                let layout = layout.map_err(|error| HandlerError::Refused(error.to_string()))?;
-                TopologyResponse::Uncounted { partitions: self.own_uncounted(&layout) }
+                TopologyResponse::Uncounted { partitions: self.own_uncounted(&*layout()?) }
             }
+            TopologyRequest::View => TopologyResponse::View { view: self.own_view(&*layout()?) },
         };
         encode_message(&reply)
             .map(Message::from)
@@ -276,6 +296,9 @@ impl Topology {
     pub(super) fn local_progress(&self, layout: &Layout) -> (MoveProgress, TransferProgress) {
         let (me, replication_factors) = (self.me(), self.replication_factors());
         let assignments = &self.coordinator.replica().standings().tenures;
+        // A rebuild may need an abandoned replica, so a plan that abandons nodes cannot wait for it.
+        let rebuilt = &self.coordinator.replica().standings().rebuilt;
+        let is_intact = |partition| rebuilt.has(partition) || !layout.course().lost.is_empty();
         let state = self.state.lock();
         let mut progress = MoveProgress {
             learned: state.precopied.keys().copied().collect(),
@@ -289,7 +312,7 @@ impl Topology {
         for (&partition, reassignment) in
             reassignments.filter(|(_, reassignment)| !Reassignment::is_over(reassignment))
         {
-            if assignments.joining(partition).is_none() {
+            if assignments.joining(partition).is_none() && is_intact(partition) {
                 progress.counting.insert(partition);
             }
             let needs_settling = replication_factors

@@ -41,7 +41,10 @@ impl Topology {
         done: u64,
     ) -> Option<String> {
         let members = layout.members().iter().map(|member| member.node);
-        let is_awaited = |node: &NodeId| !self.is_up(*node) && !layout.course().lost.contains(node);
+        let rebalance = layout.course();
+        let is_awaited = |node: &NodeId| {
+            !self.is_up(*node) && !rebalance.lost.contains(node) && !rebalance.is_out(*node)
+        };
         let down: BTreeSet<NodeId> = members.filter(is_awaited).collect();
         if !down.is_empty() {
             return Some(format!("waiting for {} to return", self.name_list(&down)));

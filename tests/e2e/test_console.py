@@ -681,6 +681,13 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     expect(tab.row("Transfers", "n4")).to_be_visible()
     tab.sees("No rebalance is in progress.", seconds=240)
     expect(tab.row("Members", "n4")).to_contain_text(str(planned))
+    tab.press("Maintenance", within=tab.row("Members", "n4"))
+    tab.confirm("Start")
+    expect(tab.row("Members", "n4")).to_contain_text("maintenance for")
+    assert "up, maintenance" in node.cli("node", "list").stdout
+    tab.press("End maintenance", within=tab.row("Members", "n4"))
+    tab.confirm("End")
+    expect(tab.row("Members", "n4")).not_to_contain_text("maintenance for")
     tab.follow("Ring")
     expect(tab.row("Partition distribution", "n4")).to_contain_text(str(planned))
     tab.follow("Repair")

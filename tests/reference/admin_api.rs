@@ -12,15 +12,15 @@ use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterStatus, CommitRequest, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, GrantRequest,
     HintsReport, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo,
-    KeyUsageQuery, KeyUsageReport, LocateQuery, Location, LossReport, ObjectList, ObjectListQuery,
-    PartitionsReport, RebuildApproval, RepairReport, RepairRequest, RetireReport, RetireRequest,
-    RewrapReport, RewrapRequest, RingReport, SecretChange, SecretReport, SetBucketRequest,
-    SetKeyRequest, TrafficReport, WorkersReport,
+    KeyUsageQuery, KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest,
+    ObjectList, ObjectListQuery, PartitionsReport, RebuildApproval, RepairReport, RepairRequest,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange,
+    SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 use crate::generated::source::{Source, callee, string_literal};
-use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
+use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -141,6 +141,16 @@ fn membership_operations() -> Vec<Operation> {
                  starts with an empty data directory.",
         )
         .returns::<RebuildApproval>(),
+        op("get /v1/nodes", "listNodes", "List the members with their self-healing state.")
+            .returns::<HealingReport>(),
+        op(
+            "post /v1/nodes/{name}/maintenance",
+            "setMaintenance",
+            "Start, change or end a member's maintenance period, during which the member is \
+                 neither marked out nor taken back in.",
+        )
+        .body::<MaintenanceRequest>()
+        .returns::<HealingReport>(),
     ]
 }
 

@@ -27,6 +27,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "Membership and rebalancing",
         &["gossip_", "layout_", "partitions_", "copies_", "previous_secret_"],
     ),
+    ("Self-healing", &["healing_"]),
     ("Peer network", &["peer_"]),
     ("Quorum reads and writes", &["quorum_", "hedged_", "writes_", "late_writes_", "scan_"]),
     ("Paxos", &["strong_"]),

@@ -69,6 +69,7 @@ const fn quantity_name(fault: &Fault) -> &'static str {
         Fault::Truncate { .. } => "bytes cut",
         Fault::FullDisk { .. } => "writes refused for want of room",
         Fault::Wipe { .. } => "bytes removed",
+        Fault::Out { .. } => "members marked out",
         Fault::Members { kind: Kind::Cancel, .. } => "plans cancelled",
         Fault::Members { .. } => "plans committed",
     }

@@ -161,6 +161,7 @@ impl<'a> Nemesis<'a> {
             // a membership change.
             Fault::Flap { .. } | Fault::Members { .. } => {}
             Fault::Kill { nodes } => effect.count = self.kill(nodes)?,
+            Fault::Out { node } => self.kill(&[*node]).map(drop)?,
             Fault::Pause { nodes } => nodes.iter().try_for_each(|node| self.pause(*node))?,
             Fault::Power { nodes } => self.power_off(nodes, effect)?,
             Fault::Clock { node, offset_ms, rate_percent } => {
@@ -252,6 +253,9 @@ impl<'a> Nemesis<'a> {
             Fault::FullDisk { node } => {
                 effect.count += u64::from(self.disk(*node)?.is_full()?);
             }
+            Fault::Out { node } => {
+                effect.count = u64::from(self.operator.out_members().await.contains(node));
+            }
             Fault::Kill { .. }
             | Fault::Power { .. }
             | Fault::BitFlips { .. }
@@ -280,7 +284,7 @@ impl<'a> Nemesis<'a> {
             }
             Fault::Clock { node, .. } => self.testbed.set_clock(*node, 0, 100)?,
             Fault::FullDisk { node } => self.disk(*node)?.empty_ballast()?,
-            Fault::Wipe { node } => self.start(*node)?,
+            Fault::Wipe { node } | Fault::Out { node } => self.start(*node)?,
         }
         Ok(())
     }

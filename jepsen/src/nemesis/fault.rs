@@ -60,10 +60,12 @@ pub enum Kind {
     Lose,
     /// A layout plan is cancelled while it is in progress.
     Cancel,
+    /// A member is killed, stays down until the cluster marks it out, and is restarted.
+    Out,
 }
 
 /// All kinds, with their names.
-const NAMES: [(Kind, &str); 24] = [
+const NAMES: [(Kind, &str); 25] = [
     (Kind::Halves, "halves"),
     (Kind::Ring, "ring"),
     (Kind::Bridge, "bridge"),
@@ -88,6 +90,7 @@ const NAMES: [(Kind, &str); 24] = [
     (Kind::Replace, "replace"),
     (Kind::Lose, "lose"),
     (Kind::Cancel, "cancel"),
+    (Kind::Out, "out"),
 ];
 
 impl Kind {
@@ -209,6 +212,11 @@ pub enum Fault {
         /// The affected node.
         node: usize,
     },
+    /// A node is killed for long enough to be marked out, and is restarted when the fault ends.
+    Out {
+        /// The affected node.
+        node: usize,
+    },
     /// An operator changes the membership. The nodes are chosen from the layout at that time.
     Members {
         /// The kind of membership change.
@@ -235,6 +243,7 @@ impl Fault {
             Self::Truncate { .. } => Kind::Truncate,
             Self::FullDisk { .. } => Kind::FullDisk,
             Self::Wipe { .. } => Kind::Wipe,
+            Self::Out { .. } => Kind::Out,
         };
         kind.to_string()
     }
@@ -248,6 +257,7 @@ impl Fault {
             | Self::BitFlips { node, .. }
             | Self::Truncate { node, .. }
             | Self::FullDisk { node }
+            | Self::Out { node }
             | Self::Wipe { node } => Some(*node),
             Self::Kill { nodes } | Self::Pause { nodes } | Self::Power { nodes } => {
                 nodes.first().copied().filter(|_| nodes.len() == 1)
@@ -283,6 +293,7 @@ impl Fault {
             Self::Truncate { .. }
             | Self::FullDisk { .. }
             | Self::Wipe { .. }
+            | Self::Out { .. }
             | Self::Members { .. } => json!({}),
         }
     }

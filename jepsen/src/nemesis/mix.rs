@@ -13,10 +13,11 @@ pub struct Mix {
 }
 
 /// The fault kinds that each letter selects.
-const LETTERS: [(char, &[Kind]); 7] = [
+const LETTERS: [(char, &[Kind]); 8] = [
     ('c', &[Kind::Clock]),
     ('d', &[Kind::Kill, Kind::KillSeveral, Kind::KillAll, Kind::Pause]),
     ('m', &[Kind::Power, Kind::PowerAll, Kind::FullDisk]),
+    ('o', &[Kind::Out]),
     ('p', &[Kind::Halves, Kind::Ring, Kind::Bridge, Kind::OneWay]),
     ('r', &[Kind::Add, Kind::Remove, Kind::Replace, Kind::Lose, Kind::Cancel]),
     ('s', &[Kind::Loss, Kind::Delay, Kind::TcpBlackhole, Kind::Flap]),

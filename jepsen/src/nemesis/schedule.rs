@@ -42,6 +42,10 @@ const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 /// several seconds.
 const CHANGE_MS: (u64, u64) = (9_000, 5_000);
 
+/// Duration of an outage that gets a node marked out, in the same form. The node returns either
+/// during the plan that re-replicates its data, or after that plan.
+const OUT_MS: (u64, u64) = (9_000, 12_000);
+
 impl Schedule {
     /// Generates a schedule of length `duration` with faults of these kinds. Faults run in up to
     /// three overlapping lanes: network faults, node faults and membership changes.
@@ -102,7 +106,11 @@ impl Lane {
                 pending_kinds = kinds.to_vec();
             }
             let kind = pending_kinds.swap_remove(random_index(self.next(), pending_kinds.len()));
-            let duration = self.millis(if kind.changes_members() { CHANGE_MS } else { FAULT_MS });
+            let duration = self.millis(match kind {
+                Kind::Out => OUT_MS,
+                _ if kind.changes_members() => CHANGE_MS,
+                _ => FAULT_MS,
+            });
             if at + duration > span && !events.is_empty() {
                 return events;
             }
@@ -180,6 +188,7 @@ impl Lane {
             Kind::Truncate => Fault::Truncate { node: self.victim, seed: self.next() },
             Kind::FullDisk => Fault::FullDisk { node: self.node() },
             Kind::Wipe => Fault::Wipe { node: self.victim },
+            Kind::Out => Fault::Out { node: self.node() },
             Kind::Add | Kind::Remove | Kind::Replace | Kind::Cancel => {
                 Fault::Members { kind, lost: None, seed: self.next() }
             }
@@ -300,7 +309,7 @@ mod tests {
         for kind in Kind::all() {
             let schedule = Schedule::draw(&[kind], 5, SPAN, 3);
 
-            assert!(schedule.events.len() > 5, "{kind}");
+            assert!(schedule.events.len() > if kind == Kind::Out { 3 } else { 5 }, "{kind}");
             assert!(schedule.events.iter().all(|event| event.at + event.lasts <= SPAN));
         }
     }

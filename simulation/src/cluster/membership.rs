@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use parking_lot::Mutex;
 use quorate::node::Node;
 use quorate::ring::Layout;
-use quorate::topology::{DangerPolicy, StageRequest, StagedChange, TopologyError};
+use quorate::topology::{DangerPolicy, HealingSettings, StageRequest, StagedChange, TopologyError};
 use quorate::types::{ByteCount, NodeId};
 
 use super::{Cluster, POLL_INTERVAL};
@@ -28,6 +28,8 @@ pub(super) struct MemberTracker {
     abandoned: Mutex<BTreeSet<NodeId>>,
     /// The number of operator actions so far.
     operator_actions: Mutex<u64>,
+    /// The delays of self-healing. It is disabled by default, so that outages can be of any length.
+    healing: Mutex<Option<HealingSettings>>,
 }
 
 impl Cluster {
@@ -69,6 +71,47 @@ impl Cluster {
         let (members, abandoned) = (self.members(), self.given_up());
         let remains = |node: &NodeId| members.contains(node) || !abandoned.contains(node);
         self.world.nodes().into_iter().filter(remains).collect()
+    }
+
+    /// Sets the delays of self-healing on all running nodes, and on nodes that start later.
+    pub fn configure_healing(&self, settings: HealingSettings) {
+        *self.member_tracker.healing.lock() = Some(settings);
+        let running = self.world.nodes().into_iter().filter_map(|node| self.node(node));
+        running.for_each(|node| self.apply_healing(&node));
+    }
+
+    pub(super) fn apply_healing(&self, node: &Node) {
+        if let Some(settings) = *self.member_tracker.healing.lock() {
+            node.topology.configure_healing(settings);
+        }
+    }
+
+    /// Waits until no member is marked out. It lifts the holds that simulated operators have left
+    /// behind: staged changes, and the maintenance periods that follow a cancellation.
+    ///
+    /// # Errors
+    /// Returns an error that lists the members' states if this takes longer than `timeout`.
+    pub async fn take_all_in(&self, timeout: Duration) -> anyhow::Result<()> {
+        let until = self.world.time().elapsed() + timeout;
+        loop {
+            self.settle(timeout).await?;
+            let node = self.members().into_iter().find_map(|member| self.node(member));
+            let topology = node.context("no member is running")?.topology.clone();
+            let layout = topology.layout()?;
+            if layout.course().healing.out.is_empty() {
+                return Ok(());
+            }
+            if self.world.time().elapsed() >= until {
+                let report = serde_json::to_string(&topology.healing_report(&layout))?;
+                bail!("a member is still out {timeout:?} after healing: {report}");
+            }
+            if !layout.course().staged.is_empty() {
+                topology.clear_staged().await?;
+            }
+            for member in layout.course().healing.maintenance.keys() {
+                topology.set_maintenance(&member.to_string(), Duration::ZERO).await?;
+            }
+        }
     }
 
     /// Updates the tracked membership from the layouts of the running nodes.

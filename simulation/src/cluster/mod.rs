@@ -354,6 +354,7 @@ impl Cluster {
         if let Some(machine) = self.machines.lock().get_mut(&sim.node) {
             machine.node = Some(Arc::clone(node));
         }
+        self.apply_healing(node);
         (self.started)(node, sim);
     }
 

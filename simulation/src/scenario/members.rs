@@ -45,7 +45,7 @@ fn rebalance_crash_point_indexes() -> Vec<i64> {
     indexes.map(|(index, _)| index).collect()
 }
 
-fn pick_workload(seed: Seed, names: &[&'static str]) -> Scenario {
+pub(super) fn pick_workload(seed: Seed, names: &[&'static str]) -> Scenario {
     let name = pick(seed.of("within"), names);
     let found = super::ALL.iter().find(|scenario| scenario.name == name);
     *found.unwrap_or(&super::ALL[0])

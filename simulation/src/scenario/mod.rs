@@ -5,6 +5,7 @@
 //! [`ALL`].
 
 pub mod buckets;
+pub mod healing;
 pub mod health;
 pub mod members;
 pub mod objects;
@@ -170,6 +171,12 @@ pub const ALL: &[Scenario] = &[
         about: "replicas are replaced one after another while another replica misses writes",
         draw: members::generate_successors_plan,
         run: members::run_successors,
+    },
+    Scenario {
+        name: "healing",
+        about: "runs another scenario while members stay down, are marked out and are taken back in",
+        draw: healing::generate_plan,
+        run: healing::run,
     },
 ];
 

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use quorate::registry::settings::BucketSettings;
 use quorate::registry::{BucketName, CreateBucket, OwnerId};
 use quorate::replication::Level;
+use quorate::topology::HealingSettings;
 use quorate::types::NodeId;
 
 use super::{Plan, Report, RunOptions};
@@ -84,7 +85,11 @@ pub fn create_cluster(
     plan: &Plan,
     started: StartCallback,
 ) -> anyhow::Result<Arc<Cluster>> {
-    Cluster::new(world, plan.cluster(), started)
+    let cluster = Cluster::new(world, plan.cluster(), started)?;
+    if plan.healing_seconds > 0 {
+        cluster.configure_healing(plan.healing());
+    }
+    Ok(cluster)
 }
 
 /// Starts all nodes, initializes the cluster, and creates a bucket.
@@ -194,6 +199,11 @@ pub async fn finish_membership_changes(cluster: &Arc<Cluster>, plan: &Plan) -> a
     }
     heal_all(cluster);
     cluster.these_up(&cluster.world().nodes(), Duration::from_secs(30)).await?;
+    if plan.healing_seconds > 0 {
+        // The later phases isolate members on purpose, and expect a stable layout.
+        cluster.configure_healing(HealingSettings { out_after: Duration::ZERO, ..plan.healing() });
+        cluster.take_all_in(REBALANCE_TIMEOUT).await?;
+    }
     cluster.settle(REBALANCE_TIMEOUT).await
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate::blob::BlobRepairSettings;
 use quorate::catalog::{CatalogLimits, GcSettings};
 use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
+use quorate::topology::HealingSettings;
 use quorate::types::{ByteCount, Code, Key, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,10 @@ pub struct Plan {
     pub segment_kib: u64,
     /// The maximum age of a hint, in seconds.
     pub hint_seconds: u64,
+    /// The delay before a member is marked out or taken back in, in seconds. Zero disables
+    /// self-healing.
+    #[serde(default)]
+    pub healing_seconds: u64,
     /// Whether power can fail during storage operations.
     pub mains: PowerMode,
     /// The fault schedule.
@@ -90,6 +95,7 @@ impl Plan {
             blocking_millis: sample("blocking", 0, 8),
             segment_kib: pick(seed.of("segments"), &[64, 256, 1_024]),
             hint_seconds: 24 * 3_600,
+            healing_seconds: 0,
             mains: pick(seed.of("mains"), &[PowerMode::Steady, PowerMode::Unsteady]),
             faults: Vec::new(),
         }
@@ -143,6 +149,13 @@ impl Plan {
     #[must_use]
     pub const fn answer(&self) -> Duration {
         Duration::from_millis(self.answer_millis)
+    }
+
+    /// Returns the delays of self-healing.
+    #[must_use]
+    pub const fn healing(&self) -> HealingSettings {
+        let delay = Duration::from_secs(self.healing_seconds);
+        HealingSettings { out_after: delay, in_after: delay }
     }
 
     /// Returns the cluster configuration for this plan.

@@ -227,7 +227,9 @@ impl Reencoder {
         // have learned its release.
         let is_behind = |node: NodeId| {
             let is_gone = layout.course().lost.contains(&node) && !self.catalog.is_node_up(node);
-            !is_gone && !self.catalog.coordinator.peers().knows_kept(node)
+            !is_gone
+                && !layout.course().is_out(node)
+                && !self.catalog.coordinator.peers().knows_kept(node)
         };
         if layout.members().iter().any(|member| is_behind(member.node)) {
             return;

@@ -6,6 +6,7 @@ import { sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { bytes, count, counted, exactBytes, moment, parseBytes, span } from './format.js';
+import { endMaintenance, healingBadges, healingNotices, healingStates, isInMaintenance, isOut, startMaintenance } from './healing.js';
 import { actions, badge, bar, button, card, heading, note, problem, sentence, table } from './widgets.js';
 
 const STAGED = 'This stages the change. No data moves until you commit the plan.';
@@ -121,17 +122,21 @@ function transfersCard({ progress, nodes, silent, is_moving: isMoving }, does) {
     ], nodes), silent.length > 0 && h('p.notice.warn', null, `No response from ${silent.join(', ')}.`));
 }
 
-function membersCard({ layout, waiting }, does) {
-  const offers = (member) => actions(does('Edit', () => change(member), 'quiet'),
+function membersCard({ layout, waiting, healing }, does) {
+  const maintenance = (member) => (isInMaintenance(healing.get(member.node_id))
+    ? does('End maintenance', () => endMaintenance(member), 'quiet') : does('Maintenance', () => startMaintenance(member), 'quiet'));
+  const capacity = (member) => (isOut(healing.get(member.node_id)) ? healing.get(member.node_id) : member).capacity;
+  const offers = (member) => actions(does('Edit', () => change(member), 'quiet'), maintenance(member),
     waiting.length > 0 && does('Replace', () => replace(member, waiting), 'quiet'), does('Remove', () => remove(member), 'quiet'));
   return card('Members', { line: 'quorate layout show' }, table('Members', [
     { title: 'Node', kind: 'name', cell: (it) => it.name },
     { title: 'Zone', cell: (it) => it.zone },
-    { title: 'Capacity', kind: 'number', cell: (it) => (it.capacity ? bytes(it.capacity) : 'gateway') },
+    { title: 'Capacity', kind: 'number', cell: (it) => (capacity(it) ? bytes(capacity(it)) : 'gateway') },
     { title: 'Partitions', kind: 'number', cell: (it) => count(it.partitions) },
-    { title: 'Role', cell: (it) => h('span.badges', null, it.decides && badge('metadata voter'), it.leaves && badge('leaving', 'warn')) },
+    { title: 'Role', cell: (it) => h('span.badges', null, it.decides && badge('metadata voter'), it.leaves && badge('leaving', 'warn'),
+      healingBadges(healing.get(it.node_id))) },
     { kind: 'offers', cell: offers },
-  ], layout.members), note(`Layout version ${layout.version}, ${counted(layout.partitions, 'partition')}.`,
+  ], layout.members), healingNotices(healing), note(`Layout version ${layout.version}, ${counted(layout.partitions, 'partition')}.`,
     !layout.is_moving && ' No rebalance is in progress.', !waiting.length && ' To add a node, start it with the cluster secret and the address of a peer. The node then appears on this page.'));
 }
 
@@ -155,7 +160,7 @@ export async function show(page) {
   let planned = {};
   fill(page.root, heading('Layout'), content);
   const refresh = await page.every(2000, async () => {
-    const [status, layout, transfers] = await Promise.all([lastStatus(), admin('GET', 'layout'), admin('GET', 'transfers')]);
+    const [status, layout, transfers, healing] = await Promise.all([lastStatus(), admin('GET', 'layout'), admin('GET', 'transfers'), healingStates()]);
     const waiting = status.nodes.filter((node) => ['waiting', 'removed'].includes(node.member) && node.liveness === 'up');
     // A plan is a whole placement, so it is computed again only when what it rests on has changed.
     const basis = JSON.stringify([layout.version, layout.staged, status.nodes.map((node) => node.liveness)]);
@@ -165,7 +170,7 @@ export async function show(page) {
     const isBusy = layout.is_moving || transfers.nodes.some((it) => it.to_hand_on || it.extents_missing || it.safe_to_power_off
       || it.reencoding?.objects_left);
     update(content, layout.staged.length > 0 && planCard({ layout, plan: planned.plan }, does), isBusy && transfersCard(transfers, does),
-      waiting.length > 0 && waitingCard(waiting, does), membersCard({ layout, waiting }, does),
+      waiting.length > 0 && waitingCard(waiting, does), membersCard({ layout, waiting, healing }, does),
       layout.history.length > 0 && historyCard(layout.history));
   });
 }

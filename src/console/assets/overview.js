@@ -4,6 +4,7 @@ import { admin } from './api.js';
 import { HEALTH, lastStatus, onStatus } from './cluster.js';
 import { fill, h, update } from './dom.js';
 import { NONE, bytes, count, percent, span } from './format.js';
+import { healingBadges, healingStates, isOut } from './healing.js';
 import { trafficPlots } from './plots.js';
 import { to } from './routes.js';
 import { advice, badge, bar, card, heading, problem, sentence, table } from './widgets.js';
@@ -41,29 +42,29 @@ function figures({ nodes, redundancy: proofs, layout_version: version, plan }) {
       plan ? `partitions moved: ${count(plan.done)} of ${count(plan.partitions)}` : 'no rebalance in progress', to('layout')));
 }
 
-function state(node) {
+function state(node, healing) {
   return h('span.badges', null, node.liveness === 'up' ? badge('up', 'good') : badge('down', 'bad'),
     node.member !== 'member' && badge(node.member, 'info'),
     node.disk !== 'ok' && badge(`disk ${node.disk}`, node.disk === 'nearfull' ? 'warn' : 'bad'),
     node.rebuilding && badge(`rebuilding ${node.rebuilding.done}/${node.rebuilding.total}`, 'warn'),
-    !node.votes && badge('not voting', 'warn'));
+    !node.votes && badge('not voting', 'warn'), healingBadges(healing));
 }
 
-function use(node) {
-  if (!node.capacity) return 'gateway';
+function use(node, healing) {
+  if (!node.capacity) return isOut(healing) ? NONE : 'gateway';
   return h('span.meter', null, bar(node.used, node.capacity, `Storage usage of ${node.name}`), `${bytes(node.used)} of ${bytes(node.capacity)}`);
 }
 
-function nodeTable(nodes, report) {
+function nodeTable(nodes, report, healing) {
   const known = (node) => count(sum(report.hints.filter((it) => it.kept_for === node.name), (it) => it.rows));
   // No node keeps hints for itself, and a silent one may keep some for all others.
   const waiting = (node) => (!report ? NONE : `${report.unheard.some((name) => name !== node.name) ? '≥ ' : ''}${known(node)}`);
   const offset = ({ clock_offset_ms: ms }) => (ms == null ? NONE : `${ms > 0 ? '+' : ''}${ms} ms`);
   return card('Nodes', { line: 'quorate status' }, table('Nodes', [
     { title: 'Node', kind: 'name', cell: (node) => h('a', { href: to('ring', { node: node.node_id }) }, node.name) },
-    { title: 'State', cell: state },
+    { title: 'State', cell: (node) => state(node, healing.get(node.node_id)) },
     { title: 'Zone', cell: (node) => node.zone },
-    { title: 'Usage', cell: use },
+    { title: 'Usage', cell: (node) => use(node, healing.get(node.node_id)) },
     { title: 'Free space', kind: 'number', cell: (node) => bytes(node.free) },
     { title: 'Ring share', kind: 'number', cell: (node) => percent(node.owns) },
     { title: 'Hints', kind: 'number', cell: waiting },
@@ -77,10 +78,11 @@ function nodeTable(nodes, report) {
 export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
   let hints = null;
+  let healing = new Map();
   const draw = ({ status, error }) => {
     // What was healthy when the node last answered is not called so now.
     update(top, error ? problem(error) : health(status), status && figures(status));
-    update(nodes, status && nodeTable(status.nodes, hints));
+    update(nodes, status && nodeTable(status.nodes, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
   fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes);
@@ -88,5 +90,6 @@ export async function show(page) {
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.
   page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
+  page.every(5000, () => healingStates().then((states) => { healing = states; }));
   await page.every(5000, () => admin('GET', 'traffic').then(plots.draw, () => {}));
 }

@@ -3,7 +3,6 @@
 //! Bucket and credential commands are implemented here. The other commands are delegated to the
 //! sibling modules.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::admin::{
     SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
-use crate::admin::{SecretChange, SecretReport};
+use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::{CatalogError, ReplicaContents};
 use crate::causality::Stamp;
 use crate::env::Monotonic;
@@ -33,9 +32,10 @@ use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerI
 use crate::replication::Level;
 use crate::ring::PartitionCount;
 use crate::s3::Health;
-use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
+use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
+use super::owners::OwnerResources;
 use super::traffic::TrafficHistory;
 
 /// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
@@ -55,29 +55,6 @@ pub(in crate::node) struct AdminBackend {
     pub(in crate::node) traffic: TrafficHistory,
     pub(in crate::node) secrets: Secrets,
     pub(in crate::node) peers: Arc<PeerReadiness>,
-}
-
-/// The buckets, grants and quota of each bucket owner.
-#[derive(Default)]
-struct OwnerResources {
-    buckets: BTreeMap<OwnerId, Vec<String>>,
-    grants: BTreeMap<OwnerId, Vec<GrantInfo>>,
-    quotas: BTreeMap<OwnerId, Quota>,
-}
-
-impl OwnerResources {
-    fn key_info(&self, credential: &Credential) -> KeyInfo {
-        let quota = self.quotas.get(&credential.owner).copied().unwrap_or_default();
-        KeyInfo {
-            access_key_id: credential.access_key_id.clone(),
-            owner_id: credential.owner.0.clone(),
-            name: credential.name.clone(),
-            created_unix_ms: credential.created.0,
-            buckets: self.buckets.get(&credential.owner).cloned().unwrap_or_default(),
-            grants: self.grants.get(&credential.owner).cloned().unwrap_or_default(),
-            quota,
-        }
-    }
 }
 
 impl AdminBackend {
@@ -355,6 +332,13 @@ impl ClusterControl for AdminBackend {
 
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
         self.node.change_disks(change).await
+    }
+
+    async fn nodes(
+        &self,
+        change: Option<(&str, MaintenanceRequest)>,
+    ) -> Result<HealingReport, AdminError> {
+        self.list_members(change).await
     }
 
     fn approve_rebuild(&self, name: &str) -> Result<crate::admin::RebuildApproval, AdminError> {

@@ -1,11 +1,12 @@
 //! The backend of membership changes: staging, committing and cancelling layout changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::admin::{AdminError, CommitRequest, ErrorKind, LayoutChange};
+use crate::admin::{AdminError, CommitRequest, ErrorKind, LayoutChange, MaintenanceRequest};
 use crate::replication::Outcome;
 use crate::ring::Layout;
-use crate::topology::{DangerPolicy, LayoutInfo, TopologyError};
+use crate::topology::{DangerPolicy, HealingReport, LayoutInfo, TopologyError};
 
 use super::control::AdminBackend;
 use super::init::{any_peer_has_layout, init_advice};
@@ -73,6 +74,20 @@ impl AdminBackend {
                 "start any member that is down and cancel again; to accept the risks instead, \
                  run: quorate layout cancel --force",
             ),
+            error => self.topology_error(error),
+        })
+    }
+
+    /// Changes a member's maintenance period, if `change` is given, and lists the members.
+    pub(super) async fn list_members(
+        &self,
+        change: Option<(&str, MaintenanceRequest)>,
+    ) -> Result<HealingReport, AdminError> {
+        let (layout, topology) = (self.current_layout()?, &self.node.topology);
+        let Some((name, request)) = change else { return Ok(topology.healing_report(&layout)) };
+        let changed = topology.set_maintenance(name, Duration::from_secs(request.seconds)).await;
+        changed.map_err(|error| match error {
+            TopologyError::Refused(_) => self.topology_error(error).next("quorate node list"),
             error => self.topology_error(error),
         })
     }

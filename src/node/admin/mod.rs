@@ -14,6 +14,7 @@ pub(super) mod init;
 mod levels;
 mod members;
 mod object_health;
+mod owners;
 mod partitions;
 mod rebuild_approval;
 mod repair;

@@ -18,8 +18,8 @@ use crate::types::{ByteCount, NodeId, Zone};
 use super::health::advice::{FailureState, stalled_plan};
 use super::health::availability::QuorumAvailability;
 use super::health::codes::HealthCode;
-use super::health::node_checks;
 use super::health::repair::RepairHealth;
+use super::health::{healing, node_checks};
 use super::init::{any_peer_has_layout, no_layout_finding, removed_finding};
 
 fn fact<'a>(peer: &'a PeerState, name: &str) -> Option<&'a str> {
@@ -126,7 +126,10 @@ impl Node {
         }
         let local_node = self.coordinator.site().node;
         findings.extend(layout.as_deref().and_then(|layout| removed_finding(layout, local_node)));
-        let failure_state = FailureState::of(&nodes, layout.as_deref());
+        let members = layout.as_deref().map(|layout| self.topology.healing_report(layout).members);
+        let members = members.unwrap_or_default();
+        findings.extend(members.iter().filter_map(healing::finding));
+        let failure_state = FailureState::of(&nodes, layout.as_deref()).with_healing(&members);
         findings.extend(
             failure_state.findings(&|node| self.holds_last_replica(layout.as_deref(), node)),
         );

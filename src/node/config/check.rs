@@ -252,6 +252,13 @@ impl Config {
             let reason = "must be at least 1MiB; to stop repair, run 'quorate repair pause'";
             faults.add("repair.fetch_rate", reason);
         }
+        for (key, delay) in
+            [("repair.out_after", self.repair.out_after), ("repair.in_after", self.repair.in_after)]
+        {
+            if !delay.is_zero() && delay < Duration::from_secs(1) {
+                faults.add(key, "must be at least 1s, or 0s to disable it");
+            }
+        }
         if self.repair.purge_lag < limits.request_deadline.saturating_mul(2) {
             let reason = "must be at least twice limits.request_deadline";
             faults.add("repair.purge_lag", reason);

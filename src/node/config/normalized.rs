@@ -74,6 +74,8 @@ impl Config {
             ("repair.interval", format_duration(repair.interval)),
             ("repair.purge_lag", format_duration(repair.purge_lag)),
             ("repair.fetch_rate", repair.fetch_rate.map(bytes).unwrap_or_default()),
+            ("repair.out_after", format_duration(repair.out_after)),
+            ("repair.in_after", format_duration(repair.in_after)),
             ("limits.requests", limits.requests.to_string()),
             ("limits.body_bytes", bytes(limits.body_bytes)),
             ("limits.connections", limits.connections.to_string()),

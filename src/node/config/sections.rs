@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use crate::replication::Level;
 use crate::ring::PartitionCount;
+use crate::topology::HealingSettings;
 use crate::types::{ByteCount, Network};
 
 use super::classes::Classes;
@@ -323,7 +324,7 @@ impl Default for Hints {
     }
 }
 
-/// The `[repair]` section: anti-entropy repair.
+/// The `[repair]` section: anti-entropy repair and self-healing.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Repair {
@@ -336,6 +337,20 @@ pub struct Repair {
     /// Maximum rate, in bytes per second, at which this node fetches object data for repair or
     /// rebalancing. If it is not set, a limit applies only while the cluster has client traffic.
     pub fetch_rate: Option<ByteCount>,
+    /// Time for which a member must be down before it is marked out. Zero means never.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub out_after: Duration,
+    /// Time for which a member that is out must be up before it is taken back in. Zero means never.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub in_after: Duration,
+}
+
+impl Repair {
+    /// Returns the delays of self-healing.
+    #[must_use]
+    pub const fn healing(&self) -> HealingSettings {
+        HealingSettings { out_after: self.out_after, in_after: self.in_after }
+    }
 }
 
 impl Default for Repair {
@@ -344,6 +359,8 @@ impl Default for Repair {
             interval: Duration::from_secs(600),
             purge_lag: Duration::from_secs(3600),
             fetch_rate: None,
+            out_after: HealingSettings::default().out_after,
+            in_after: HealingSettings::default().in_after,
         }
     }
 }

@@ -41,6 +41,7 @@ use tokio::sync::Semaphore;
 
 use crate::codec::{decode_message, encode_message};
 use crate::env::{Monotonic, deadline_in, timeout_at};
+use crate::membership::facts::SCALING_REVISION;
 use crate::membership::{LayoutHolder, Liveness};
 use crate::net::{HandlerError, Message, PeerError, Transport, call_in_bulk, call_large};
 use crate::ring::{Epoch, Layout, Partition};
@@ -254,7 +255,8 @@ impl QuorumCoordinator {
     pub fn member_behind(&self) -> Result<Option<String>, ReplicationError> {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
-        let behind = members.find(|node| !self.peers.knows_kept(*node));
+        let behind =
+            members.find(|node| !self.peers.knows_kept(*node) && !layout.course().is_out(*node));
         Ok(behind.map(|node| self.peers.name_of(node)))
     }
 
@@ -267,7 +269,9 @@ impl QuorumCoordinator {
     pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
-        let older = members.find(|node| self.peers.revision(*node) < revision);
+        // A node that joined after a member was marked out may never have seen that member.
+        let implied = |node| if layout.course().is_out(node) { SCALING_REVISION } else { 0 };
+        let older = members.find(|node| self.peers.revision(*node).max(implied(*node)) < revision);
         Ok(older.map(|node| self.peers.name_of(node)))
     }
 

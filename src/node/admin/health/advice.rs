@@ -14,7 +14,7 @@ use crate::admin::{DiskState, Finding, MemberState, NodeStatus};
 use crate::consensus::majority;
 use crate::membership::Liveness;
 use crate::ring::Layout;
-use crate::topology::PlanProgress;
+use crate::topology::{HealingMember, PlanProgress};
 use crate::types::NodeId;
 
 use super::codes::HealthCode;
@@ -40,6 +40,8 @@ pub(in crate::node) struct FailureState<'a> {
     declared_lost: Vec<&'a NodeStatus>,
     /// Metadata voters that cannot vote. The list is empty if the remaining voters form a majority.
     missing_voters: Vec<&'a NodeStatus>,
+    /// The self-healing state of the members.
+    healing: &'a [HealingMember],
 }
 
 fn names(nodes: &[&NodeStatus]) -> String {
@@ -69,7 +71,12 @@ impl<'a> FailureState<'a> {
             |node: &&NodeStatus| missing_voters.is_empty() && lost.contains(&node.node_id);
         let (declared_lost, down) = nodes.iter().filter(is_down).partition(is_declared_lost);
         let rebuilding = nodes.iter().filter(|node| !is_down(node) && node.rebuilding.is_some());
-        Self { down, rebuilding: rebuilding.collect(), declared_lost, missing_voters }
+        Self { down, rebuilding: rebuilding.collect(), declared_lost, missing_voters, healing: &[] }
+    }
+
+    /// Makes the findings explain why the members that are down have not been marked out.
+    pub(in crate::node) fn with_healing(self, healing: &'a [HealingMember]) -> Self {
+        Self { healing, ..self }
     }
 
     /// Returns the step that brings back the members that are down, or `None` if there are none.
@@ -100,7 +107,12 @@ impl<'a> FailureState<'a> {
     /// returns whether removing a node without its data would lose acknowledged writes.
     pub(in crate::node) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
         let down = self.down.iter().map(|node| {
-            let summary = format!("node {} ({}) is down", node.name, node.address);
+            // A blocked member has a finding of its own, which gives the explanation.
+            let member =
+                self.healing.iter().find(|it| it.node_id == node.node_id && !it.is_blocked);
+            let explanation = member.and_then(|member| member.explanation.as_ref());
+            let explanation = explanation.map(|text| format!("; {text}")).unwrap_or_default();
+            let summary = format!("node {} ({}) is down{explanation}", node.name, node.address);
             let next = format!(
                 "start node {} if it is not running, and check its log; if its data is lost, {}",
                 node.name,

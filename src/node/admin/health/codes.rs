@@ -135,6 +135,11 @@ health_codes! {
             because it may have lost writes that it acknowledged.",
         action: "Empty the node's data directory and every directory in `node.disks`, then start the \
             node once with `--rebuild`.";
+    HealingBlocked = "HEALING_BLOCKED", Warning,
+        meaning: "A member has been down for longer than `repair.out_after`, but the cluster cannot \
+            mark it out and restore its redundancy. The finding states the reason.",
+        action: "Start the member or replace it. `quorate node list` shows the reason for each \
+            member.";
     DuplicateNodes = "NODES_ALIKE", Warning,
         meaning: "Two running nodes have the same name or address. If one of them loses its disk, \
             the cluster cannot tell which member to rebuild.",
@@ -145,6 +150,11 @@ health_codes! {
         action: "Start the node and check its log. If its data is lost, run \
             `quorate node rebuild NAME` and start the node with an empty data directory and the same \
             `node.name`.";
+    NodeOut = "NODE_OUT", Warning,
+        meaning: "A member stayed down and was marked out, so other nodes store its data. Its former \
+            partitions purge no tombstones until it returns or is removed.",
+        action: "Start the member, which is then taken back in after `repair.in_after`. If it will \
+            not return, run `quorate node remove NAME` or `quorate node replace NAME NEW`.";
     NotAMember = "NOT_A_MEMBER", Warning,
         meaning: "The queried node is not a member of the cluster and serves no requests. It has not \
             been added yet, was removed, or was started without its disk.",

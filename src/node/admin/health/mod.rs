@@ -8,6 +8,7 @@ pub(super) mod advice;
 pub(in crate::node) mod availability;
 pub(in crate::node) mod codes;
 pub(in crate::node) mod disks;
+pub(super) mod healing;
 pub(super) mod node_checks;
 mod objects;
 pub(super) mod repair;

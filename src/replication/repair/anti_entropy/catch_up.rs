@@ -38,12 +38,14 @@ impl Repair {
             .shift(partition)
             .map(|reassignment| &reassignment.before[..])
             .unwrap_or_default();
+        // A replica that is being rebuilt has lost the data for which it counted.
+        let local = Some(me).filter(|_| self.local_status().rebuilt.has(partition));
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
         // Try nodes that appear to be down last, because their requests are slow to fail.
         sources.sort_by_key(|source| !self.is_up(*source));
         for source in sources {
-            if has_enough_sources(&assignments, &merged, me) {
+            if has_enough_sources(&assignments, &merged, local) {
                 break;
             }
             match self.merge_replica(partition, source).await {
@@ -63,7 +65,7 @@ impl Repair {
             assignment.node == me || merged.contains(&assignment.node) || is_lost
         };
         let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
-        Ok(has_enough_sources(&assignments, &merged, me) || has_all_available)
+        Ok(has_enough_sources(&assignments, &merged, local) || has_all_available)
     }
 
     /// Merges one replica's rows and promises. Returns false if that replica does not count toward
@@ -113,16 +115,16 @@ impl Repair {
     }
 }
 
-/// Returns whether `merged` suffices for every replication factor. The local replica counts as a
-/// source if its assignment is unchanged.
+/// Returns whether `merged` suffices for every replication factor. The replica on the node `local`
+/// counts as a source if its assignment is unchanged.
 fn has_enough_sources(
     assignments: &[ReplicaAssignments],
     merged: &BTreeSet<NodeId>,
-    me: NodeId,
+    local: Option<NodeId>,
 ) -> bool {
     assignments.iter().all(|assignments| {
         let is_unchanged = |assignment: &&ReplicaAssignment| {
-            assignment.node == me && assignments.seat(me) == Some(*assignment)
+            Some(assignment.node) == local && assignments.seat(assignment.node) == Some(*assignment)
         };
         let local = assignments.before.iter().find(is_unchanged).map(|assignment| assignment.node);
         assignments.before.is_empty() || has_merged_enough(assignments, merged, local)

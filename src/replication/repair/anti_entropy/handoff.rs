@@ -225,10 +225,9 @@ fn may_drop_row(
     let replicas: BTreeSet<NodeId> =
         assignments.owners.iter().map(|assignment| assignment.node).collect();
     let merged_by = lacking.map_or_else(|| replicas.clone(), |lacking| &replicas - lacking);
-    // This check is weaker than the model checker's, because it assumes that every replica counts
-    // toward quorums. The regular handoff waits for that condition before it starts, but the final
-    // sweep of a leaving node does not wait.
-    let counting = &replicas;
+    // A joining replica is known to count only once the layout no longer lists it as joining.
+    let joining: BTreeSet<NodeId> = assignments.newcomers().map(|it| it.node).collect();
+    let counting = &(&replicas - &joining);
     // This check is stricter than the model checker's: all replicas must have the row, not only a
     // majority.
     may_drop_replica(assignments, node, counting, &merged_by) && merged_by == replicas

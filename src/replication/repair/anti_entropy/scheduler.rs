@@ -384,7 +384,7 @@ impl Repair {
             return;
         }
         let reassignments =
-            layout.course().shifts.iter().filter(|(_, reassignment)| !reassignment.is_over());
+            layout.course().shifts.iter().filter(|(_, it)| layout.course().waits_for(it));
         let moving = reassignments.map(|(partition, _)| *partition).collect();
         let moved = std::mem::replace(&mut observed.moving, moving);
         for partition in ReplicaSet::partitions_of(layout, self.me(), replication_factor) {

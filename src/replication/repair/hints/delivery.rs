@@ -226,8 +226,10 @@ impl Hints {
         Ok(pass)
     }
 
+    /// Returns whether `node` is a member that is not marked out, so that its hints wait for it.
     fn is_member(&self, node: NodeId) -> bool {
-        self.coordinator.layout().is_ok_and(|layout| layout.member(node).is_some())
+        let layout = self.coordinator.layout();
+        layout.is_ok_and(|layout| layout.member(node).is_some() && !layout.course().is_out(node))
     }
 
     /// Returns whether the target of a hint is still a replica of its row.

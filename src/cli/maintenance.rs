@@ -1,0 +1,96 @@
+//! The `quorate node list` and `quorate node maintenance` commands, which show and suspend
+//! self-healing.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::admin::MaintenanceRequest;
+use crate::membership::Liveness;
+use crate::node::config::parse_duration;
+use crate::topology::{HealingMember, HealingReport};
+
+use super::OutputFormat;
+use super::client::AdminClient;
+use super::node::parse_member_name;
+use super::report::Report;
+use super::table::{Table, format_duration, or_dash};
+
+#[derive(Args, Debug)]
+pub(super) struct MaintenanceArgs {
+    /// Name or ID of the member
+    #[arg(value_parser = parse_member_name)]
+    node: String,
+    /// Length of the maintenance period from now, such as 2h (at most 30d)
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(required_unless_present = "end")]
+    period: Option<Duration>,
+    /// End the maintenance period now
+    #[arg(long, conflicts_with = "period")]
+    end: bool,
+}
+
+/// Runs `quorate node list`.
+pub(super) async fn list(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
+    let report: HealingReport = admin.get("/v1/nodes").await?;
+    Report::formatted(output, &report, render)
+}
+
+/// Runs `quorate node maintenance`.
+pub(super) async fn run(
+    admin: &AdminClient,
+    MaintenanceArgs { node, period, end }: MaintenanceArgs,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let period = period.filter(|_| !end).unwrap_or_default();
+    let seconds = period.as_secs().saturating_add(u64::from(period.subsec_nanos() > 0));
+    let path = format!("/v1/nodes/{node}/maintenance");
+    let report: HealingReport = admin.post(&path, &MaintenanceRequest { seconds }).await?;
+    let text = match seconds {
+        0 => format!("{node} is not in maintenance. Self-healing applies to it.\n"),
+        _ => format!(
+            "{node} is in maintenance for {}. Until then it is neither marked out nor taken back \
+             in.\nTo end the period early, run: quorate node maintenance {node} --end\n",
+            format_duration(seconds)
+        ),
+    };
+    Report::formatted(output, &report, |_| text)
+}
+
+/// Returns the suffix of a member's state in tables, such as `, out`.
+pub(super) fn state_suffix(member: &HealingMember) -> String {
+    let out = member.out_since_unix_ms.map_or("", |_| ", out");
+    let maintenance = member.maintenance_seconds.map_or("", |_| ", maintenance");
+    format!("{out}{maintenance}")
+}
+
+fn render(report: &HealingReport) -> String {
+    let mut table =
+        Table::new(&["State", "Name", "Zone", ">Capacity", ">Down for", ">Maintenance", "ID"]);
+    let mut notes = String::new();
+    for member in &report.members {
+        let liveness = if member.liveness == Liveness::Up { "up" } else { "DOWN" };
+        table.row([
+            format!("{liveness}{}", state_suffix(member)),
+            member.name.clone(),
+            member.zone.to_string(),
+            member.capacity.to_string(),
+            or_dash(member.down_seconds.map(format_duration)),
+            or_dash(member.maintenance_seconds.map(format_duration)),
+            member.node_id.short(),
+        ]);
+        if let Some(explanation) = &member.explanation {
+            notes.push_str(&format!("{}: {explanation}\n", member.name));
+        }
+    }
+    let delay = |seconds| match seconds {
+        0 => "never".to_owned(),
+        _ => format!("after {}", format_duration(seconds)),
+    };
+    format!(
+        "{}\n{notes}Self-healing: marks a member out {} · takes it back in {}\n",
+        table.render(),
+        delay(report.out_after_seconds),
+        delay(report.in_after_seconds)
+    )
+}

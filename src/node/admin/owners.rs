@@ -1,0 +1,30 @@
+//! The resources of bucket owners, from which the admin API describes credentials.
+
+use std::collections::BTreeMap;
+
+use crate::admin::{GrantInfo, KeyInfo};
+use crate::registry::settings::Quota;
+use crate::registry::{Credential, OwnerId};
+
+/// The buckets, grants and quota of each bucket owner.
+#[derive(Default)]
+pub(super) struct OwnerResources {
+    pub(super) buckets: BTreeMap<OwnerId, Vec<String>>,
+    pub(super) grants: BTreeMap<OwnerId, Vec<GrantInfo>>,
+    pub(super) quotas: BTreeMap<OwnerId, Quota>,
+}
+
+impl OwnerResources {
+    pub(super) fn key_info(&self, credential: &Credential) -> KeyInfo {
+        let quota = self.quotas.get(&credential.owner).copied().unwrap_or_default();
+        KeyInfo {
+            access_key_id: credential.access_key_id.clone(),
+            owner_id: credential.owner.0.clone(),
+            name: credential.name.clone(),
+            created_unix_ms: credential.created.0,
+            buckets: self.buckets.get(&credential.owner).cloned().unwrap_or_default(),
+            grants: self.grants.get(&credential.owner).cloned().unwrap_or_default(),
+            quota,
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The guards of self-healing that examine the layout. Each returns the reason why members must not
+//! be marked out, if there is one. This module performs no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::consensus::tolerated_failures;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::reconfiguration::ReplicaAssignments;
+use crate::replication::ReplicaSet;
+use crate::ring::{Layout, Partition};
+use crate::topology::service::DEFAULT_REPLICATION_FACTOR;
+use crate::types::{Code, NodeId, Zone};
+
+use super::hold::Hold;
+
+/// An outage is widespread if more than one node, and more than `1 / OUTAGE_DIVISOR` of the storage
+/// nodes, are down.
+const OUTAGE_DIVISOR: usize = 10;
+
+/// The share of a node's disk space that an automatic plan may fill, in percent.
+const USED_PERCENT_MAX: u128 = 85;
+
+/// The redundancy schemes of the stored data.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Schemes {
+    /// Every replication factor and fragment count for which a reassignment must follow the rules.
+    /// Deleted buckets are included, because their tombstones remain.
+    pub(super) factors: BTreeSet<usize>,
+    /// The highest replication factor of an existing bucket.
+    pub(super) replicas_max: usize,
+    /// The codes of existing buckets, without the codes that the cluster is already too small for.
+    pub(super) codes: BTreeSet<Code>,
+}
+
+/// The disk space that a node reports.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskUsage {
+    pub(super) used: u64,
+    pub(super) free: u64,
+    /// Whether the node reports that its disk is neither stopped nor nearly full.
+    pub(super) is_healthy: bool,
+}
+
+/// Detects a zone outage or a network partition. Members that are out or leaving are ignored.
+pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Option<Hold> {
+    if down.len() < 2 || is_planted(Mutation::OutDuringOutage) {
+        return None;
+    }
+    let mut zones: BTreeMap<&Zone, (usize, usize)> = BTreeMap::new();
+    for member in layout.target().members().iter().filter(|member| member.capacity.owns()) {
+        let (failed, all) = zones.entry(&member.zone).or_default();
+        *failed += usize::from(down.contains(&member.node));
+        *all += 1;
+    }
+    let dark = zones.iter().find(|(_, (failed, all))| *failed > 1 && failed * 2 > *all);
+    if let Some((zone, _)) = dark.filter(|_| zones.len() > 1) {
+        return Some(Hold::ZoneOutage((*zone).clone()));
+    }
+    let failed: usize = zones.values().map(|(failed, _)| failed).sum();
+    let limit = (layout.target().storage_nodes() / OUTAGE_DIVISOR).max(1);
+    (failed > limit).then_some(Hold::ManyDown(failed))
+}
+
+/// Checks that `remaining` storage nodes can hold every replica and fragment.
+pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Hold> {
+    if is_planted(Mutation::OutWithoutSpare) {
+        return None;
+    }
+    let replicas = schemes.replicas_max.max(DEFAULT_REPLICATION_FACTOR);
+    let code = schemes.codes.iter().find(|code| code.fragments() > remaining);
+    (remaining < replicas)
+        .then_some(Hold::NoSpareNode(replicas))
+        .or(code.copied().map(Hold::CodeTooWide))
+}
+
+/// Checks that each partition of `node` can be copied without the nodes in `unavailable`. Otherwise
+/// a joining replica could never catch up, and the plan would never finish.
+pub(super) fn lacks_sources(
+    layout: &Layout,
+    schemes: &Schemes,
+    node: NodeId,
+    unavailable: &BTreeSet<NodeId>,
+) -> Option<Hold> {
+    if is_planted(Mutation::OutWithoutSources) {
+        return None;
+    }
+    let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
+    // The live replicas must intersect every majority.
+    let is_short =
+        |nodes: &[NodeId]| nodes.contains(&node) && live(nodes) <= tolerated_failures(nodes.len());
+    layout.all_partitions().find_map(|partition| {
+        let replica_set = ReplicaSet::of(layout, partition);
+        let factor = schemes.factors.iter().find(|n| {
+            is_short(replica_set.owners(**n))
+                || is_short(&previous_replicas(layout, partition, **n))
+        });
+        let code = schemes.codes.iter().find(|code| {
+            let holders = replica_set.owners(code.fragments());
+            // A range stores no fragments.
+            layout.range(partition).is_none()
+                && holders.contains(&node)
+                && live(holders) < code.data()
+        });
+        factor.copied().map(Hold::TooFewReplicas).or(code.copied().map(Hold::TooFewFragments))
+    })
+}
+
+/// Returns the replicas from which the joining replica of a partition still has to merge.
+fn previous_replicas(layout: &Layout, partition: Partition, n: usize) -> Vec<NodeId> {
+    let before = ReplicaAssignments::of(layout, partition, n).before;
+    before.iter().map(|assignment| assignment.node).collect()
+}
+
+/// Returns whether the unfinished part of the running plan involves `node`.
+pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
+    let voters = layout.deciders();
+    let involves = |partition: Partition| {
+        let (current, target) =
+            (ReplicaSet::of(layout, partition), ReplicaSet::of(layout.target(), partition));
+        let reassignment = layout.shift(partition).filter(|it| layout.course().waits_for(it));
+        // A range can gain replicas without a change to its list of nodes.
+        let is_moving = current.all() != target.all() || current.owners(1) != target.owners(1);
+        (is_moving || reassignment.is_some())
+            && (current.may_hold(node)
+                || target.may_hold(node)
+                || reassignment.is_some_and(|it| it.leaving.contains(&node)))
+    };
+    (!voters.shift.before.is_empty() && voters.nodes.contains(&node))
+        || layout.all_partitions().any(involves)
+}
+
+/// Checks that every code that survives the loss of a zone still does so in `target`. Otherwise the
+/// cluster would re-encode all objects with that code.
+pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) -> Option<Hold> {
+    if schemes.codes.is_empty() {
+        return None;
+    }
+    let (before, after) = (layout.target().fragment_placement(), target.fragment_placement());
+    let mut codes = schemes.codes.iter().copied();
+    codes.find(|it| before.is_zone_safe(*it) && !after.is_zone_safe(*it)).map(Hold::CodeZoneUnsafe)
+}
+
+/// Checks that every live node has space for the partitions that it gains in `target`.
+pub(super) fn overfills_disk(
+    (layout, target): (&Layout, &Layout),
+    schemes: &Schemes,
+    disks: &BTreeMap<NodeId, DiskUsage>,
+    down: &BTreeSet<NodeId>,
+) -> Option<Hold> {
+    if is_planted(Mutation::OutOntoFullDisks) {
+        return None;
+    }
+    // Nodes do not report their usage for each scheme, so every scheme is assumed to hold all data.
+    let widths = schemes.codes.iter().map(|code| code.fragments());
+    let widths: BTreeSet<usize> =
+        widths.chain([DEFAULT_REPLICATION_FACTOR, schemes.replicas_max]).collect();
+    widths.into_iter().find_map(|width| {
+        let (mut held, mut gained) = (0_u128, BTreeMap::<NodeId, u128>::new());
+        for partition in layout.ring_partitions() {
+            let (current, future) =
+                (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));
+            held +=
+                current.owners(width).iter().filter(|it| disks.contains_key(it)).count() as u128;
+            for node in future.owners(width).iter().filter(|it| !current.is_owner(**it, width)) {
+                *gained.entry(*node).or_default() += 1;
+            }
+        }
+        let stored: u128 = disks.values().map(|disk| u128::from(disk.used)).sum();
+        let fits = |disk: &DiskUsage, count: u128| {
+            let (used, free) = (u128::from(disk.used), u128::from(disk.free));
+            let projected = used + stored * count / held.max(1);
+            disk.is_healthy && projected * 100 <= (used + free) * USED_PERCENT_MAX
+        };
+        gained.retain(|node, _| !down.contains(node));
+        let mut gains = gained.into_iter();
+        let full = gains.find(|(node, count)| !disks.get(node).is_some_and(|it| fits(it, *count)));
+        full.map(|(node, _)| Hold::DiskSpace(node))
+    })
+}

@@ -1,0 +1,96 @@
+//! Maintenance periods, during which self-healing leaves a member as it is.
+//!
+//! A period is stored in the layout as a wall-clock time, so it survives restarts and applies on
+//! every node.
+
+use std::time::Duration;
+
+use crate::membership::facts;
+use crate::ring::{Layout, LayoutDraft};
+use crate::topology::plan::with_rebalance_change;
+use crate::topology::proposal::TopologyError;
+use crate::topology::service::Topology;
+
+use super::report::HealingReport;
+
+/// The longest maintenance period. The limit ensures that a forgotten period ends.
+pub const MAINTENANCE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+
+/// The maintenance period that follows the cancellation of an automatic plan.
+const AFTER_CANCELLATION: Duration = Duration::from_secs(24 * 3_600);
+
+impl Topology {
+    fn time_after(&self, period: Duration) -> u64 {
+        let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
+        self.coordinator.site().time_of_day().0.saturating_add(millis)
+    }
+
+    /// Puts the member with this name or ID into maintenance for `period` from now. A period of
+    /// zero ends its maintenance.
+    ///
+    /// # Errors
+    /// Returns [`TopologyError::Refused`] if the member is unknown, the period is too long, or a
+    /// member has not been upgraded.
+    pub async fn set_maintenance(
+        &self,
+        name: &str,
+        period: Duration,
+    ) -> Result<HealingReport, TopologyError> {
+        let reject = |cause: String| {
+            TopologyError::Refused(format!("cannot change the maintenance of {name}: {cause}"))
+        };
+        if period > MAINTENANCE_MAX {
+            return Err(reject("the period may be at most 30 days; extend it later".to_owned()));
+        }
+        if let Some(older) = self.coordinator.member_below(facts::SCALING_REVISION)? {
+            return Err(reject(format!(
+                "{older} runs a release without self-healing; no member is marked out until all \
+                 members are upgraded"
+            )));
+        }
+        let change = |layout: &Layout| {
+            let node = self.member(layout.members(), name)?.node;
+            Ok(with_rebalance_change(layout, |rebalance| {
+                rebalance.healing.maintenance.remove(&node);
+                if !period.is_zero() {
+                    rebalance.healing.maintenance.insert(node, self.time_after(period));
+                }
+            }))
+        };
+        let layout = self.change(change).await?;
+        self.wake_healer();
+        Ok(self.healing_report(&layout))
+    }
+
+    /// Puts the members into maintenance whose state the cancellation `next` reverts. Otherwise the
+    /// cancelled plan would start again at once.
+    pub(in crate::topology) fn hold_cancelled_members(
+        &self,
+        layout: &Layout,
+        next: &mut LayoutDraft,
+    ) {
+        let until = self.time_after(AFTER_CANCELLATION);
+        for node in layout.members().iter().map(|member| member.node) {
+            if layout.course().automatic && layout.course().is_out(node) != next.course.is_out(node)
+            {
+                let end = next.course.healing.maintenance.entry(node).or_default();
+                *end = until.max(*end);
+            }
+        }
+    }
+
+    /// Removes the periods that have ended from the layout.
+    pub(super) async fn forget_ended_maintenance(
+        &self,
+        layout: &Layout,
+    ) -> Result<(), TopologyError> {
+        let now = self.coordinator.site().time_of_day().0;
+        let mut periods = layout.course().healing.maintenance.clone();
+        periods.retain(|node, until| *until > now && layout.member(*node).is_some());
+        if periods == layout.course().healing.maintenance {
+            return Ok(());
+        }
+        let next = with_rebalance_change(layout, |it| it.healing.maintenance = periods);
+        self.propose_layout(layout, next).await.map(drop)
+    }
+}
