@@ -164,6 +164,7 @@ impl RunningNode {
         .await
         .context("cannot start the node")?;
         node.topology.configure_healing(config.repair.healing());
+        node.topology.set_split_size(config.index.split_size);
         if let Some(vault) = VaultClient::of(&config.vault, &node)? {
             node.workers.start([vault.watcher()]);
             node.catalog.rely_on_keeper(vault);

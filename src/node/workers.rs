@@ -31,6 +31,7 @@ impl Node {
         self.workers.start([self.catalog.reencoder(&self.repair), self.hints.worker()]);
         self.workers.start(self.repair.workers());
         self.workers.start([self.repair.split_worker()]);
+        self.workers.start(self.topology.range_workers());
         self.workers.start(self.topology.workers());
         self.workers.start([self.topology.healing_worker()]);
         self.workers.start([self.membership.worker(), self.checkpointer()]);

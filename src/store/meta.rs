@@ -361,6 +361,12 @@ pub trait MetaStore: Send + Sync + 'static {
         0
     }
 
+    /// Estimates the bytes of the rows in `range` without reading them. Rows that are not yet in a
+    /// table file are not counted, so a store without such files returns zero.
+    fn approximate_bytes(&self, _family: Family, _range: &KeyRange) -> u64 {
+        0
+    }
+
     /// Returns size statistics for `/metrics`.
     fn figures(&self) -> MetaStats;
 }

@@ -277,6 +277,14 @@ impl MetaStore for RocksMeta {
         Ok(())
     }
 
+    fn approximate_bytes(&self, family: Family, range: &KeyRange) -> u64 {
+        // An open range ends above every stored key, because no key starts with this many 0xff bytes.
+        let end = range.end.as_deref().unwrap_or(&[0xff; 32]);
+        let ranges = [rocksdb::Range::new(&range.start, end)];
+        let sizes = self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges));
+        sizes.into_iter().flatten().sum()
+    }
+
     fn working_room(&self) -> u64 {
         self.working_room
     }

@@ -37,17 +37,21 @@ mod loss;
 mod plan;
 mod precopy;
 mod proposal;
+mod range_planner;
+mod range_size;
 mod record;
 mod reencoding;
 mod report;
 mod review;
 mod service;
+mod splitter;
 mod stall;
 mod uncounted;
 
 pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
+pub use range_planner::{RANGE_PLAN_DESCRIPTION, WIDENING_RANGES_MAX, is_range_plan, metadata_replicas_wanted};
 pub use record::LayoutRow;
 pub use reencoding::Reencoder;
 pub use report::{
@@ -55,6 +59,7 @@ pub use report::{
     StagedInfo, TransferProgress, Transfers, is_removed,
 };
 pub use service::{TOPOLOGY_SERVICE, Topology};
+pub use splitter::DEFAULT_SPLIT_SIZE;
 pub use uncounted::UncountedReplicas;
 
 #[doc(hidden)]

@@ -22,7 +22,7 @@ use super::review::{check_size, may_store_data, reduced_redundancy};
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
 /// The maximum number of plans in the layout's history.
-const HISTORY_MAX: usize = 32;
+pub(super) const HISTORY_MAX: usize = 32;
 
 /// The maximum time to wait for a new node to appear in gossip.
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);

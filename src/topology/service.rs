@@ -25,6 +25,7 @@ use super::handoff::{CompletedSweep, HandoffState};
 use super::healing::{Healer, VoterView};
 use super::reencoding::Reencoder;
 use super::report::TransferProgress;
+use super::splitter::SplitSize;
 use super::uncounted::UncountedReplicas;
 
 /// The RPC service ID for rebalance progress requests.
@@ -116,6 +117,8 @@ pub struct Topology {
     /// task reads the layout. Acquiring the lock exclusively guarantees that no more rows arrive
     /// for an earlier layout.
     pub(super) copying: Arc<RwLock<()>>,
+    /// The size at which this node splits index shards and ranges.
+    pub(super) split_size: Arc<SplitSize>,
     /// One notifier per worker, signalled when the active layout changes.
     pub(super) layout_changed: [Arc<Notify>; 4],
     /// The job that a membership change waits for before it shortens the preference lists.
@@ -143,6 +146,7 @@ impl Topology {
             membership: Arc::clone(membership),
             state,
             copying,
+            split_size: Arc::default(),
             layout_changed,
             reencoder: Arc::default(),
             healer: Arc::default(),

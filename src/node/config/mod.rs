@@ -14,6 +14,7 @@ mod classes;
 mod disks;
 mod fileless;
 mod generated;
+mod index;
 mod keys;
 mod load;
 mod minio;
@@ -31,6 +32,7 @@ pub use classes::Classes;
 pub use fileless::{FilelessMode, StartingUser};
 pub(super) use generated::derived_admin_token;
 pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};
+pub use index::Index;
 pub use load::ConfigError;
 pub use minio::{
     DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, ignored_minio_variables,

@@ -71,6 +71,7 @@ impl Config {
             ("store.scrub_interval", format_duration(store.scrub_interval)),
             ("hints.bytes_max", bytes(hints.bytes_max)),
             ("hints.age_max", format_duration(hints.age_max)),
+            ("index.split_size", bytes(self.index.split_size)),
             ("repair.interval", format_duration(repair.interval)),
             ("repair.purge_lag", format_duration(repair.purge_lag)),
             ("repair.fetch_rate", repair.fetch_rate.map(bytes).unwrap_or_default()),

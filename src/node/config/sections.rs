@@ -13,6 +13,7 @@ use crate::topology::HealingSettings;
 use crate::types::{ByteCount, Network};
 
 use super::classes::Classes;
+use super::index::Index;
 use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
 
 /// The complete configuration of one node. `config/quorate.toml` documents every key.
@@ -41,6 +42,8 @@ pub struct Config {
     pub store: Store,
     /// Hinted handoff.
     pub hints: Hints,
+    /// The division of bucket indexes into ranges.
+    pub index: Index,
     /// Anti-entropy repair.
     pub repair: Repair,
     /// Limits on concurrent client requests.

@@ -1,0 +1,263 @@
+//! The splitter, a worker that divides large index shards into ranges and returns the ranges of
+//! deleted buckets to the ring.
+//!
+//! The first live replica of each shard segment measures that segment and proposes its split to the
+//! metadata voters. The [range planner](super::range_planner) then spreads the new ranges over the
+//! cluster.
+//!
+//! # Failure handling
+//! - *Two nodes measure the same segment.* The second proposal finds that the segment has changed,
+//!   and is dropped.
+//! - *A plan is in progress, or a replica is joining.* The split waits, without a new measurement.
+//! - *All rows of a large segment belong to one object key.* The segment cannot be split. It is not
+//!   read again until it has grown by a quarter.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use tokio::sync::Notify;
+
+use crate::env::{NextStep, Step, Worker, metrics, probe};
+use crate::membership::facts::SCALING_REVISION;
+use crate::reconfiguration::SplitBuilder;
+use crate::registry::{bucket_of, shards};
+use crate::replication::{ReplicaSet, ReplicationError};
+use crate::ring::{Layout, ShardSegment};
+use crate::types::ByteCount;
+
+use super::proposal::TopologyError;
+use super::range_size;
+use super::service::Topology;
+
+/// The default size at which an index shard or a range is split.
+pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
+
+/// The split size below which every survey reads the rows. The store's estimate omits recent writes,
+/// which may amount to this many bytes.
+const EXACT_BELOW: u64 = 64 << 20;
+
+/// A segment is split only if it holds more than one in this many of the bytes that its node
+/// measures. Ranges therefore grow beyond the split size instead of becoming ever more numerous.
+const RANGES_PER_NODE: u64 = 32;
+
+/// The interval between surveys.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The interval between surveys with a small split size, and between attempts to propose a split.
+const SHORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The limit on surveys, which take at most `1 / SURVEY_TIME_DIVISOR` of the time.
+const SURVEY_TIME_DIVISOR: u32 = 10;
+
+static SPLITS: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_layout_splits_total",
+        "Number of index shards and ranges that this node split because of their size.",
+    )
+});
+
+/// The size at which segments are split, which may change while the node runs.
+pub(super) struct SplitSize {
+    bytes: AtomicU64,
+    changed: Arc<Notify>,
+}
+
+impl Default for SplitSize {
+    fn default() -> Self {
+        Self { bytes: AtomicU64::new(DEFAULT_SPLIT_SIZE.0), changed: Arc::default() }
+    }
+}
+
+/// A shard segment for which this node is the first live replica.
+#[derive(Clone)]
+struct LedSegment {
+    segment: ShardSegment,
+    /// The replication factor of the segment's bucket.
+    n: u8,
+}
+
+/// A change of bounds that this node has chosen and not yet proposed successfully.
+enum PendingChange {
+    Split { led: LedSegment, boundaries: Vec<Bytes> },
+    DropDeletedShard { routing: Bytes },
+}
+
+/// The state of the splitter between surveys.
+#[derive(Default)]
+struct SplitterState {
+    pending: Vec<PendingChange>,
+    /// The large segments that had no boundary, with their estimated size at that time.
+    unsplittable: BTreeMap<ShardSegment, u64>,
+}
+
+impl Topology {
+    /// Sets the size at which this node splits an index shard or a range. Zero disables splits.
+    pub fn set_split_size(&self, size: ByteCount) {
+        self.split_size.bytes.store(size.0, Ordering::Relaxed);
+        self.split_size.changed.notify_one();
+    }
+
+    /// Returns the workers that create, widen, place and remove ranges.
+    #[must_use]
+    pub fn range_workers(&self) -> [Worker; 2] {
+        let step: Step<(Self, SplitterState)> =
+            |(topology, state)| topology.run_splitter(state).map(Some).boxed();
+        let first = NextStep::called(&self.split_size.changed).within(SURVEY_INTERVAL);
+        let splitter = Worker::new("splitter", first, (self.clone(), <_>::default()), step);
+        [splitter.counting("splits", || SPLITS.get()), self.range_planner()]
+    }
+
+    /// Returns the active layout if every member can decode a layout with splits.
+    pub(super) fn layout_for_splits(&self) -> Option<Arc<Layout>> {
+        let older = self.coordinator.member_below(SCALING_REVISION).ok()?;
+        let is_ready = older.is_none() && self.registry.unready().is_none();
+        self.coordinator.layout().ok().filter(|_| is_ready)
+    }
+
+    async fn run_splitter(&self, state: &mut SplitterState) -> NextStep {
+        let next = NextStep::called(&self.split_size.changed);
+        let size = self.split_size.bytes.load(Ordering::Relaxed);
+        let interval = if (1..EXACT_BELOW).contains(&size) { SHORT_INTERVAL } else { SURVEY_INTERVAL };
+        let Some(layout) = self.layout_for_splits() else { return next.within(interval) };
+        let clock = &self.coordinator.site().clock;
+        let started_at = clock.monotonic();
+        if state.pending.is_empty() {
+            let surveyed = self.survey(&layout, size, state).await;
+            if let Err(error) = &surveyed {
+                tracing::warn!(%error, "failed to measure the index shards; will retry");
+                return next.within(interval).telling(&surveyed);
+            }
+        }
+        let pause = interval.max(clock.monotonic().since(started_at) * SURVEY_TIME_DIVISOR);
+        let proposed = self.propose_pending(&mut state.pending).await;
+        next.within(if state.pending.is_empty() { pause } else { SHORT_INTERVAL }).telling(&proposed)
+    }
+
+    /// Finds the ranges to remove and the segments to split.
+    async fn survey(
+        &self,
+        layout: &Layout,
+        split_size: u64,
+        state: &mut SplitterState,
+    ) -> Result<(), ReplicationError> {
+        let rows = self.coordinator.replica().rows();
+        for shard in &layout.splits().shards {
+            let first = layout.segment_of_key(&shard.routing, b"");
+            // Wait for the purge, because remaining tombstones would have to move to the ring.
+            if bucket_of(&shard.routing).is_some_and(|bucket| self.registry.is_deleted(bucket))
+                && self.leads(layout, &first, shard.wanted_replicas)
+                && rows.scan_with(move |meta| range_size::is_empty(meta, &first)).await?
+            {
+                state.pending.push(PendingChange::DropDeletedShard { routing: shard.routing.clone() });
+            }
+        }
+        if split_size == 0 {
+            return Ok(());
+        }
+        let sized = self.estimate_led_segments(layout, split_size).await?;
+        let large = sized.iter().map(|(_, bytes)| *bytes).filter(|bytes| *bytes >= split_size / 4);
+        let limit = split_size.max(large.sum::<u64>() / RANGES_PER_NODE);
+        let known = std::mem::take(&mut state.unsplittable);
+        for (led, bytes) in sized.into_iter().filter(|(_, bytes)| *bytes >= limit) {
+            if let Some(&then) = known.get(&led.segment).filter(|then| bytes < **then / 4 * 5) {
+                state.unsplittable.insert(led.segment, then);
+                continue;
+            }
+            let segment = led.segment.clone();
+            let distribution = rows.scan_with(move |meta| range_size::measure(meta, &segment));
+            let mut boundaries = distribution.await?.boundaries(limit / 2);
+            boundaries.retain(|key| led.segment.contains(key) && *key != led.segment.start);
+            match boundaries.is_empty() {
+                true => drop(state.unsplittable.insert(led.segment, bytes)),
+                false => state.pending.push(PendingChange::Split { led, boundaries }),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether this node is the first live replica of a segment.
+    fn leads(&self, layout: &Layout, segment: &ShardSegment, n: u8) -> bool {
+        let replica_set = ReplicaSet::of(layout, segment.partition);
+        replica_set.owners(usize::from(n)).iter().find(|node| self.is_up(**node)) == Some(&self.me())
+    }
+
+    /// Returns the segments that this node leads, with their sizes in bytes.
+    async fn estimate_led_segments(
+        &self,
+        layout: &Layout,
+        split_size: u64,
+    ) -> Result<Vec<(LedSegment, u64)>, ReplicationError> {
+        let mut led = Vec::new();
+        for bucket in self.registry.buckets() {
+            let segments = shards(&bucket).into_iter().flat_map(|it| layout.segments_of_shard(&it));
+            let segments = segments.filter(|segment| self.leads(layout, segment, bucket.n));
+            led.extend(segments.map(|segment| LedSegment { segment, n: bucket.n }));
+        }
+        if led.is_empty() {
+            return Ok(Vec::new());
+        }
+        let sized = self.coordinator.replica().rows().scan_with(move |meta| {
+            let with_size = |led: LedSegment| {
+                let bytes = match split_size < EXACT_BELOW {
+                    true => range_size::measure(meta, &led.segment)?.bytes(),
+                    false => range_size::estimate(meta, &led.segment),
+                };
+                Ok((led, bytes))
+            };
+            led.into_iter().map(with_size).collect()
+        });
+        Ok(sized.await?)
+    }
+
+    /// Proposes the pending changes in one layout, and removes those that took effect or no longer
+    /// apply.
+    async fn propose_pending(&self, pending: &mut Vec<PendingChange>) -> Result<(), TopologyError> {
+        let layout = self.coordinator.layout()?;
+        pending.retain(|change| change.applies_to(&layout));
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let Ok(mut builder) = SplitBuilder::new(&layout, self.layout_nonce()) else { return Ok(()) };
+        let mut splits = 0;
+        for change in pending.iter() {
+            let result = match change {
+                PendingChange::Split { led, boundaries } => {
+                    builder.split(&led.segment.routing, led.n, boundaries).map(|()| splits += 1)
+                }
+                PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing),
+            };
+            if let Err(error) = result {
+                tracing::debug!(%error, "deferred a change to the ranges of an index shard");
+            }
+        }
+        let Some(next) = builder.finish() else { return Ok(()) };
+        let layout = match self.propose_layout(&layout, next).await {
+            Err(TopologyError::Overtaken) => return Ok(()),
+            proposed => proposed?,
+        };
+        if splits > 0 {
+            probe::sometimes("an index shard is split");
+            SPLITS.inc_by(splits);
+            tracing::info!(splits, ranges = layout.range_count(), "split index shards into ranges");
+        }
+        // The next survey finds the deferred changes again.
+        pending.clear();
+        Ok(())
+    }
+}
+
+impl PendingChange {
+    fn applies_to(&self, layout: &Layout) -> bool {
+        match self {
+            Self::Split { led: LedSegment { segment, .. }, .. } => {
+                let current = layout.segment_of_key(&segment.routing, &segment.start);
+                (&current.start, &current.end) == (&segment.start, &segment.end)
+            }
+            Self::DropDeletedShard { routing } => layout.splits().shard(routing).is_some(),
+        }
+    }
+}
