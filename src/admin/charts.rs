@@ -4,18 +4,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// The response to `GET /v1/ring/partitions`.
+/// The placement of the ring partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionsReport {
     /// The version of the layout that this report describes.
     pub layout_version: u64,
     /// The node IDs. Each partition refers to nodes by their index in this list.
     pub nodes: Vec<NodeId>,
-    /// All partitions, in ring order.
+    /// All ring partitions. After a doubling, the upper halves follow the lower halves.
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// The placement of one partition at replication factor 3.
+/// The placement of one range, or of one ring partition at replication factor 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionInfo {
     /// The current replicas in preference order, as indexes into `nodes`.

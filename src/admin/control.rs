@@ -20,6 +20,7 @@ use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::MaintenanceRequest;
 use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
+use super::ranges::{BucketRedundancy, PartitionMap};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
@@ -46,6 +47,23 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Returns each partition's replicas and the time since they were last verified in sync.
     async fn partitions(&self) -> Result<PartitionsReport, AdminError>;
+
+    /// Returns the ring partitions with their numbers, and the ranges.
+    async fn partition_map(&self) -> Result<PartitionMap, AdminError> {
+        let ring = self.partitions().await?;
+        let numbers = (0..).take(ring.partitions.len()).collect();
+        Ok(PartitionMap { ring, numbers, ranges: Vec::new() })
+    }
+
+    /// Stages a doubling of the ring partitions.
+    async fn stage_doubling(&self) -> Result<LayoutInfo, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this node cannot double the partitions"))
+    }
+
+    /// Returns the current redundancy of the bucket with this name.
+    fn bucket_redundancy(&self, _name: &str) -> Option<BucketRedundancy> {
+        None
+    }
 
     /// Returns client request statistics for the last hour.
     fn traffic(&self) -> TrafficReport;

@@ -19,6 +19,7 @@ mod layout;
 mod model;
 mod nodes;
 mod object_health;
+mod ranges;
 mod rebuild;
 mod repair;
 mod router;
@@ -51,6 +52,9 @@ pub use nodes::MaintenanceRequest;
 pub use object_health::{
     BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,
+};
+pub use ranges::{
+    BucketDetails, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
 };
 pub use rebuild::RebuildApproval;
 pub use repair::{

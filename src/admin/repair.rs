@@ -30,7 +30,7 @@ pub struct RepairRequest {
 /// A summary of how many partitions are verified in sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redundancy {
-    /// The number of partitions in the ring.
+    /// The number of partitions, including ranges.
     pub partitions: u32,
     /// The number of partitions whose replicas were all verified to be in sync and complete within
     /// the last `fresh_seconds`.

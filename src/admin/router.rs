@@ -23,6 +23,7 @@ use super::encryption::{EncryptionChange, EncryptionReport, RewrapReport, Rewrap
 use super::error::{AdminError, ErrorKind};
 use super::layout::{CommitRequest, LayoutChange};
 use super::model::{ClusterStatus, HintsReport};
+use super::ranges;
 use super::repair::{RepairReport, RepairRequest};
 
 /// The accepted bearer tokens. They are stored and compared as SHA-256 hashes, so the duration of a
@@ -71,10 +72,11 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/cluster/init", post(init))
         .route("/v1/status", get(status))
         .route("/v1/ring", get(ring_report))
-        .route("/v1/ring/partitions", get(partitions))
+        .route("/v1/ring/partitions", get(ranges::partitions))
         .route("/v1/traffic", get(traffic))
         .route("/v1/layout", get(layout))
         .route("/v1/layout/stage", post(stage))
+        .route("/v1/layout/stage/double-partitions", post(ranges::stage_doubling))
         .route("/v1/layout/clear", post(clear))
         .route("/v1/layout/plan", get(plan).post(plan_with))
         .route("/v1/layout/commit", post(commit))
@@ -86,7 +88,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/locate", get(locate))
         .route("/v1/repair", get(repair_status).post(repair))
         .route("/v1/buckets", get(buckets).post(create_bucket))
-        .route("/v1/buckets/{name}", get(bucket).patch(set_bucket).delete(delete_bucket))
+        .route("/v1/buckets/{name}", get(ranges::bucket).patch(set_bucket).delete(delete_bucket))
         .route("/v1/buckets/{name}/grants", patch(change_grant))
         .route("/v1/object/bytes", get(bytes))
         .route("/v1/object/history", get(history))
@@ -144,10 +146,6 @@ async fn status(State(control): Control) -> ApiResult<ClusterStatus> {
 
 async fn ring_report(State(control): Control) -> ApiResult<super::RingReport> {
     control.ring().await.map(Json)
-}
-
-async fn partitions(State(control): Control) -> ApiResult<super::PartitionsReport> {
-    control.partitions().await.map(Json)
 }
 
 async fn traffic(State(control): Control) -> Json<super::TrafficReport> {
@@ -250,10 +248,6 @@ async fn create_bucket(
 ) -> Result<Response, AdminError> {
     let created = control.create_bucket(parse_body(request)?).await?;
     Ok((StatusCode::CREATED, Json(created)).into_response())
-}
-
-async fn bucket(State(control): Control, Path(name): Path<String>) -> ApiResult<super::BucketInfo> {
-    control.bucket(&name).await.map(Json)
 }
 
 async fn set_bucket(

@@ -2,7 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::admin::{BucketInfo, CreateBucketRequest, OPERATOR_OWNER_ID, SetBucketRequest};
+use crate::admin::{
+    BucketDetails, BucketInfo, CreateBucketRequest, OPERATOR_OWNER_ID, SetBucketRequest,
+};
 use crate::client::encode_component;
 use crate::registry::settings::{KvMode, StorageAmount, StorageClass};
 use crate::replication::Level;
@@ -36,7 +38,7 @@ pub(super) enum BucketCommand {
     },
     /// List all buckets
     List,
-    /// Show a bucket's settings, usage and grants
+    /// Show a bucket's settings, usage and grants, and the failures that it survives
     Info {
         /// Bucket name
         name: String,
@@ -128,8 +130,12 @@ pub(super) async fn run(
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
-            let bucket: BucketInfo = admin.get(&path(&name)).await?;
-            Report::formatted(output, &bucket, render_bucket)
+            let details: BucketDetails = admin.get(&path(&name)).await?;
+            Report::formatted(output, &details, |BucketDetails { bucket, redundancy }| {
+                let survival =
+                    redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
+                render_bucket(bucket) + &survival.unwrap_or_default()
+            })
         }
         BucketCommand::Set { name, level, class, quota } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
@@ -184,10 +190,10 @@ pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
         (
-            "Survives",
+            "New writes",
             format!(
-                "the simultaneous loss of {}, because a write is acknowledged only after it is \
-                 durable on {}",
+                "survive the simultaneous loss of {}, because a write is acknowledged only after it \
+                 is durable on at least {}",
                 counted(bucket.survives.into(), "node"),
                 counted(bucket.w.into(), "node")
             ),

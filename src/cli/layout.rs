@@ -5,7 +5,10 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use crate::admin::{ClusterStatus, CommitRequest};
-use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedChange, StagedInfo};
+use crate::topology::{
+    DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, RANGE_PLAN_DESCRIPTION, StageRequest,
+    StagedChange, StagedInfo,
+};
 use crate::types::{ByteCount, Zone, counted};
 
 use super::OutputFormat;
@@ -54,6 +57,8 @@ pub(super) enum StageCommand {
         #[arg(long)]
         zone: Option<String>,
     },
+    /// Stage a doubling of the number of ring partitions, which cannot be undone once committed
+    DoublePartitions,
 }
 
 #[derive(Args, Debug)]
@@ -99,15 +104,17 @@ impl ReplacementArgs {
 }
 
 impl StageCommand {
-    fn into_changes(self) -> Vec<StagedChange> {
-        match self {
+    /// Returns the membership changes, or `None` for a doubling.
+    fn into_changes(self) -> Option<Vec<StagedChange>> {
+        Some(match self {
+            Self::DoublePartitions => return None,
             Self::Add(nodes) => nodes.into_additions(),
             Self::Remove(nodes) => nodes.into_removals(),
             Self::Replace(pair) => pair.into_replacement(),
             Self::Set { node, capacity, zone } => {
                 vec![StagedChange::Set { node, capacity, zone: zone.map(Zone::new) }]
             }
-        }
+        })
     }
 }
 
@@ -124,8 +131,10 @@ pub(super) async fn run(
             Report::formatted(output, &layout, render)
         }
         LayoutCommand::Stage(command) => {
-            let request = StageRequest { wishes: command.into_changes() };
-            let layout: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
+            let layout: LayoutInfo = match command.into_changes() {
+                Some(wishes) => admin.post("/v1/layout/stage", &StageRequest { wishes }).await?,
+                None => admin.post("/v1/layout/stage/double-partitions", &empty_body).await?,
+            };
             Report::formatted(output, &layout, |layout| {
                 format!("{}Next: quorate layout plan\n", staged(&layout.staged))
             })
@@ -187,11 +196,14 @@ fn describe_outcome(
     now: &LayoutInfo,
     risk: Option<&str>,
 ) -> (String, Exit) {
-    if now.is_moving {
+    // Ranges are placed only while no other plan runs, so the operator's plan has finished.
+    let is_placing_ranges =
+        now.history.last().is_some_and(|it| it.what == [RANGE_PLAN_DESCRIPTION]);
+    if now.is_moving && !is_placing_ranges {
         let text = format!(
-            "The rebalance is still running. Partitions remaining: {} of {}\n\
+            "The rebalance is still running. Partitions remaining: {}\n\
              Next: quorate transfers\n",
-            now.partitions_left, now.partitions
+            now.partitions_left
         );
         return (text, Exit::Warn);
     }
@@ -226,7 +238,8 @@ fn render(layout: &LayoutInfo) -> String {
     let state = match layout.is_moving {
         true => {
             let left = counted(layout.partitions_left.into(), "partition");
-            format!("{left} left to move (see quorate transfers)")
+            let plan = layout.history.last().map(|it| format!("{}: ", it.what.join(", ")));
+            format!("{}{left} left to move (see quorate transfers)", plan.unwrap_or_default())
         }
         false => "no rebalance in progress".to_owned(),
     };
@@ -267,7 +280,9 @@ fn render_changes(staged: &[StagedInfo]) -> String {
 /// Renders a plan: the effect on each node, the data to move, and any warnings and dangers.
 pub(super) fn render_plan(plan: &PlanReport) -> String {
     if plan.staged.is_empty() {
-        return staged(&plan.staged);
+        let advice = plan.warnings.iter().find(|warning| warning.ends_with(DOUBLING_COMMAND));
+        let advice = advice.map(|advice| format!("Warning: {advice}\n")).unwrap_or_default();
+        return staged(&plan.staged) + &advice;
     }
     let mut text = format!("Plan:\n{}", render_changes(&plan.staged));
     let columns = ["Name", "Zone", ">Capacity", ">Partitions", ">After", "", "ID"];

@@ -32,6 +32,7 @@ mod minio;
 mod node;
 mod object;
 mod object_list;
+mod redundancy;
 mod reencoding;
 mod repair;
 mod report;

@@ -46,7 +46,7 @@ fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     if let Some(plan) = &status.plan {
         let (changes, progress) = (plan.what.join(", "), progress_line(plan));
         text.push_str(&format!(
-            "Membership change: {changes}\n{progress} · details: quorate transfers\n"
+            "Layout change: {changes}\n{progress} · details: quorate transfers\n"
         ));
     }
     text.push('\n');

@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::env::{Clock, Monotonic, OsClock};
-use crate::topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
+use crate::topology::{
+    NodeTransfer, PlanProgress, RANGE_PLAN_DESCRIPTION, TransferProgress, Transfers,
+};
 use crate::types::ByteCount;
 
 use super::OutputFormat;
@@ -87,12 +89,17 @@ pub(super) async fn run(
     let mut sample = Sample::take(admin, &clock, None).await?;
     if args.watch {
         let is_terminal = std::io::stderr().is_terminal();
-        sample = poll_until_finished(admin, None, |sample| {
-            if is_terminal {
-                // Lines may wrap in the terminal, so the whole screen is redrawn.
-                drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.to_text()));
-            }
-        })
+        sample = poll_until_finished(
+            admin,
+            None,
+            |it| it.is_moving,
+            |sample| {
+                if is_terminal {
+                    // Lines may wrap in the terminal, so the whole screen is redrawn.
+                    drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.to_text()));
+                }
+            },
+        )
         .await?;
         if is_terminal {
             drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H"));
@@ -123,7 +130,12 @@ impl WaitArgs {
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
         };
-        poll_until_finished(admin, self.timeout, show).await?;
+        // An automatic placement of ranges starts only after the operator's plan has finished.
+        let is_running = |transfers: &Transfers| {
+            transfers.is_moving
+                && transfers.progress.as_ref().is_none_or(|it| it.what != [RANGE_PLAN_DESCRIPTION])
+        };
+        poll_until_finished(admin, self.timeout, is_running, show).await?;
         if is_terminal {
             drop(writeln!(std::io::stderr()));
         }
@@ -136,6 +148,7 @@ impl WaitArgs {
 async fn poll_until_finished(
     admin: &AdminClient,
     timeout: Option<Duration>,
+    is_running: impl Fn(&Transfers) -> bool,
     mut show: impl FnMut(&Sample),
 ) -> anyhow::Result<Sample> {
     let clock = OsClock::new();
@@ -144,7 +157,7 @@ async fn poll_until_finished(
     loop {
         show(&sample);
         let timed_out = deadline.is_some_and(|deadline| clock.monotonic() >= deadline);
-        if !sample.transfers.is_moving || timed_out {
+        if !is_running(&sample.transfers) || timed_out {
             return Ok(sample);
         }
         clock.sleep(POLL_INTERVAL).await;

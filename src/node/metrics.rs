@@ -74,6 +74,19 @@ static LAYOUT: LazyLock<IntGauge> = LazyLock::new(|| {
         "Version of the layout that this node uses, or 0 if it has none.",
     )
 });
+static RING_SIZE: LazyLock<IntGauge> = LazyLock::new(|| {
+    gauge("quorate_layout_ring_partitions", "Number of ring partitions, which excludes ranges.")
+});
+static RANGES: LazyLock<IntGauge> = LazyLock::new(|| {
+    gauge("quorate_layout_ranges", "Number of ranges of index shards. The limit is 32,768.")
+});
+static NARROW_BUCKETS: LazyLock<IntGauge> = LazyLock::new(|| {
+    gauge(
+        "quorate_layout_narrow_buckets",
+        "Number of buckets that have fewer metadata replicas than their erasure codes need, and \
+         that the cluster cannot widen.",
+    )
+});
 static MOVING: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_partitions_moving",
@@ -101,6 +114,13 @@ pub(super) fn update_rebalance(version: u64, partitions_left: u32, own: &Transfe
     set(&MOVING, partitions_left.into());
     set(&REPLICAS_TO_COPY, u64::from(own.to_copy) + u64::from(own.joining));
     set(&REPLICAS_TO_HAND_OFF, own.to_hand_on.into());
+}
+
+/// Updates the gauges for the ring size, the ranges, and the buckets whose metadata stays narrow.
+pub(super) fn update_ranges(layout: &Layout, narrow_buckets: usize) {
+    set(&RING_SIZE, layout.ring_size().get().into());
+    set(&RANGES, layout.range_count() as u64);
+    set(&NARROW_BUCKETS, narrow_buckets as u64);
 }
 
 /// Counts the members that are down, including those that gossip has dropped after 20 minutes.
@@ -216,8 +236,7 @@ mod tests {
         let (full, stopped) = (peer(2, Liveness::Up, "full"), peer(3, Liveness::Up, "stopped"));
         let peers = [peer(1, Liveness::Up, "nearfull"), full, stopped];
 
-        let requirements =
-            QuorumRequirements { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+        let requirements = QuorumRequirements { majorities: BTreeSet::from([3]), ..<_>::default() };
         let availability =
             availability(&layout(), &requirements, &|id| ability(&peers, id), &BTreeMap::new());
 

@@ -56,7 +56,7 @@ impl Node {
             |node| if stopped == Some(node) { NodeAbility::ReadOnly } else { ability(peers, node) };
         availability(
             layout,
-            &self.quorum_requirements(),
+            &self.quorum_requirements(layout),
             &ability_of,
             &self.topology.uncounted(layout),
         )

@@ -178,6 +178,9 @@ pub struct Rebalance {
     /// Changes that are staged but not yet committed.
     #[serde(rename = "p", default, skip_serializing_if = "Vec::is_empty")]
     pub staged: Vec<MemberChange>,
+    /// Whether a doubling of the ring is staged but not yet committed.
+    #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_doubling_staged: bool,
     /// The most recently committed plans, oldest first.
     #[serde(rename = "h", default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<CommittedPlan>,

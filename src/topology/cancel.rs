@@ -10,6 +10,7 @@ use crate::ring::Layout;
 
 use super::plan::{DangerPolicy, Plan};
 use super::proposal::TopologyError;
+use super::range_planner::is_range_plan;
 use super::report::{LayoutInfo, PlanReport, StagedInfo};
 use super::service::Topology;
 
@@ -17,6 +18,11 @@ impl Topology {
     fn cancellation(&self, layout: &Layout) -> Result<Plan, TopologyError> {
         if layout.course().goal.is_none() {
             return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
+        }
+        if is_range_plan(layout) {
+            let reason = "cannot cancel: the running plan only places index ranges and changes no \
+                 member; 'quorate repair pause' stops its transfers";
+            return Err(TopologyError::Refused(reason.to_owned()));
         }
         let plan = self.plan_for_members(layout, layout.course().origin.clone())?;
         let (is_automatic, out) = (layout.course().automatic, &layout.course().healing.origin_out);

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::blob::fragment_write_quorum;
-use crate::registry::BucketRecord;
 use crate::registry::settings::KvMode;
+use crate::registry::{BucketRecord, shards};
 use crate::replication::{Level, ReplicaSet};
-use crate::ring::{Layout, Partition};
-use crate::types::{Code, NodeId};
+use crate::ring::{LIST_LENGTH_MAX, Layout, Partition};
+use crate::types::{Code, NodeId, counted};
 
 /// The maximum number of buckets that one message names.
 const NAMED_MAX: usize = 100;
@@ -21,8 +21,16 @@ const NAMED_MAX: usize = 100;
 /// A redundancy scheme that a bucket uses for some of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scheme {
-    Replicas { n: usize, level: Level },
+    Replicas {
+        n: usize,
+        level: Level,
+    },
     Erasure(Code),
+    /// The records in ranges, which have their own number of replicas.
+    Ranges {
+        n: usize,
+        level: Level,
+    },
 }
 
 /// The severity of a loss, in increasing order.
@@ -59,6 +67,7 @@ impl Scheme {
         match self {
             Self::Replicas { n, .. } => n,
             Self::Erasure(code) => code.fragments(),
+            Self::Ranges { .. } => LIST_LENGTH_MAX,
         }
     }
 
@@ -66,6 +75,7 @@ impl Scheme {
     fn severity(self, replicas: usize, gone: usize) -> Option<Severity> {
         let (acknowledged, needed) = match self {
             Self::Replicas { level, .. } => (level.writes(replicas), 1),
+            Self::Ranges { n, level } => (level.widened(n, replicas).writes(replicas), 1),
             Self::Erasure(code) => (fragment_write_quorum(code, Level::Strong), code.data()),
         };
         if replicas < needed {
@@ -111,10 +121,19 @@ impl UnavailableNodes<'_> {
         current.max(is_at_risk.then_some(Severity::RecentWrites))
     }
 
-    /// Returns the worst loss for this scheme, and the number of partitions that would suffer it.
+    /// Returns the worst loss for this scheme, and the number of ring partitions that would suffer it.
     fn worst(&self, layout: &Layout, scheme: Scheme) -> Option<(Severity, usize)> {
+        self.worst_among(layout, layout.ring_partitions(), scheme)
+    }
+
+    fn worst_among(
+        &self,
+        layout: &Layout,
+        partitions: impl Iterator<Item = Partition>,
+        scheme: Scheme,
+    ) -> Option<(Severity, usize)> {
         let mut counts: BTreeMap<Severity, usize> = BTreeMap::new();
-        for partition in layout.partitions().iter() {
+        for partition in partitions {
             let replica_set = ReplicaSet::of(layout, partition);
             let is_affected =
                 replica_set.owners(scheme.width()).iter().any(|it| self.abandoned.contains(it));
@@ -142,18 +161,44 @@ impl UnavailableNodes<'_> {
             return Vec::new();
         }
         let mut by_scheme: BTreeMap<Scheme, Vec<&str>> = BTreeMap::new();
+        // For each kind of loss in ranges, the affected buckets and the number of ranges.
+        let mut in_ranges: BTreeMap<(Scheme, Severity), (Vec<&str>, usize)> = BTreeMap::new();
         for bucket in buckets {
+            if let Some((scheme, severity, count)) = self.range_loss(layout, bucket) {
+                let (buckets, ranges) = in_ranges.entry((scheme, severity)).or_default();
+                buckets.push(bucket.name.as_str());
+                *ranges += count;
+            }
             for scheme in Scheme::of(bucket) {
                 by_scheme.entry(scheme).or_default().push(bucket.name.as_str());
             }
         }
         let message = |(scheme, buckets): (Scheme, Vec<&str>)| {
             let (severity, count) = self.worst(layout, scheme)?;
-            let location = format!("{count} of {} partitions", layout.partitions().get());
+            let location = format!("{count} of {} partitions", layout.ring_size().get());
             let loss = describe(scheme, severity, &bucket_list(&buckets), &location);
             Some(format!("abandoning {names} {loss}"))
         };
-        by_scheme.into_iter().filter_map(message).collect()
+        let of_ranges = in_ranges.into_iter().map(|((scheme, severity), (buckets, count))| {
+            let location = counted(count as u64, "range");
+            let loss = describe(scheme, severity, &bucket_list(&buckets), &location);
+            format!("abandoning {names} {loss}")
+        });
+        by_scheme.into_iter().filter_map(message).chain(of_ranges).collect()
+    }
+
+    /// Returns the worst loss among a bucket's ranges, and the number of ranges that would suffer it.
+    fn range_loss(
+        &self,
+        layout: &Layout,
+        bucket: &BucketRecord,
+    ) -> Option<(Scheme, Severity, usize)> {
+        let Some(&Scheme::Replicas { n, level }) = Scheme::of(bucket).first() else { return None };
+        let scheme = Scheme::Ranges { n, level };
+        let index = shards(bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
+        let (severity, count) =
+            self.worst_among(layout, index.filter(|it| it.is_range()), scheme)?;
+        Some((scheme, severity, count))
     }
 }
 
@@ -167,6 +212,14 @@ fn describe(scheme: Scheme, severity: Severity, buckets: &str, location: &str) -
             "may lose recent writes to {buckets} (n={n}, level {level}) in {location}: no remaining node is \
              certain to have them"
         ),
+        (Scheme::Ranges { .. }, Severity::Everything) => format!(
+            "loses every metadata replica of {buckets} in {location}: the objects and values recorded there \
+             would be lost"
+        ),
+        (Scheme::Ranges { level, .. }, Severity::RecentWrites) => format!(
+            "may lose recent writes to the metadata of {buckets} (level {level}) in {location}: no remaining \
+             node is certain to have them"
+        ),
         (Scheme::Erasure(code), Severity::Everything) => format!(
             "leaves fewer than {} fragments of the {code} objects of {buckets} in {location}: those objects \
              would be lost",
@@ -179,7 +232,7 @@ fn describe(scheme: Scheme, severity: Severity, buckets: &str, location: &str) -
     }
 }
 
-fn bucket_list(names: &[&str]) -> String {
+pub(super) fn bucket_list(names: &[&str]) -> String {
     let noun = if names.len() == 1 { "bucket" } else { "buckets" };
     let shown = names[..names.len().min(NAMED_MAX)].join(", ");
     match names.len().saturating_sub(NAMED_MAX) {

@@ -30,6 +30,7 @@
 
 mod cancel;
 mod catch_up;
+mod doubling;
 mod driver;
 mod handoff;
 mod healing;
@@ -49,6 +50,7 @@ mod stall;
 mod uncounted;
 
 pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
+pub(crate) use doubling::DOUBLING_COMMAND;
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
 pub use range_planner::{RANGE_PLAN_DESCRIPTION, WIDENING_RANGES_MAX, is_range_plan, metadata_replicas_wanted};

@@ -16,9 +16,11 @@ use crate::ring::{
 };
 use crate::types::{ByteCount, NodeId, Zone};
 
+use super::doubling::doubling_advice;
 use super::proposal::TopologyError;
+use super::range_planner::is_range_plan;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
-use super::review::{check_size, may_store_data, reduced_redundancy};
+use super::review::{check_size, may_store_data, range_moves, reduced_redundancy};
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
 /// The maximum number of plans in the layout's history.
@@ -280,12 +282,14 @@ impl Topology {
     /// Returns an error if a majority of the metadata voters is unavailable.
     pub async fn clear_staged(&self) -> Result<LayoutInfo, TopologyError> {
         let clear = |layout: &Layout| {
-            Ok(with_rebalance_change(layout, |rebalance| rebalance.staged.clear()))
+            Ok(with_rebalance_change(layout, |rebalance| {
+                (rebalance.staged, rebalance.is_doubling_staged) = (Vec::new(), false);
+            }))
         };
         Ok(self.info(&*self.change(clear).await?))
     }
 
-    fn staged_plan(&self, layout: &Layout) -> Result<Plan, TopologyError> {
+    pub(super) fn staged_plan(&self, layout: &Layout) -> Result<Plan, TopologyError> {
         let members = apply_changes(Self::target_members(layout), &layout.course().staged);
         check_size(
             Self::target_members(layout).len(),
@@ -323,14 +327,6 @@ impl Topology {
         self.plan(&layout.succeeded(self.with_staged(layout, request)?)?)
     }
 
-    /// Reports the effects of committing the staged changes.
-    ///
-    /// # Errors
-    /// Returns [`TopologyError::Refused`] if the changes do not yield a valid layout.
-    pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
-        Ok(self.plan_report(layout, &self.staged_plan(layout)?))
-    }
-
     pub(super) fn plan_report(&self, layout: &Layout, plan: &Plan) -> PlanReport {
         let movement = layout.movement(&plan.target, DEFAULT_REPLICATION_FACTOR);
         let (before, after) = (layout.report(), plan.target.report());
@@ -362,7 +358,7 @@ impl Topology {
         PlanReport {
             staged: self.staged(layout),
             members,
-            moved: count(movement.moved),
+            moved: count(movement.moved + range_moves(layout, &plan.target)),
             minimum: count(movement.minimum),
             bytes: self.estimate_bytes(layout, movement.moved),
             least_seconds: largest_gain
@@ -412,10 +408,12 @@ impl Topology {
         }
         if plan.is_cancellation {
             warnings.extend(reduced_redundancy(layout, &plan.target));
-        } else if layout.course().goal.is_some() {
+        } else if layout.course().goal.is_some() && !is_range_plan(layout) {
             warnings.push("a plan is already in progress; this plan will replace it".to_owned());
         }
         warnings.extend(self.overload_warnings(layout, &plan.target));
+        warnings.extend(self.narrowing_warning(layout, &plan.target));
+        warnings.extend(doubling_advice(&plan.target).filter(|_| !plan.is_cancellation));
         warnings
     }
 
@@ -466,23 +464,7 @@ impl Topology {
     /// Returns [`TopologyError::Dangerous`] if the plan has dangers that the caller did not accept,
     /// or [`TopologyError::Refused`] if nothing is staged.
     pub async fn commit(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
-        let layout = self
-            .change(|layout| {
-                let rebalance = layout.course();
-                if rebalance.staged.is_empty() {
-                    let reason = "nothing is staged; stage a change first, for example with 'quorate \
-                         layout stage add NODE'";
-                    return Err(TopologyError::Refused(reason.to_owned()));
-                }
-                let plan = self.staged_plan(layout)?;
-                let dangers = self.dangers(layout, &plan);
-                if policy == DangerPolicy::Refused && !dangers.is_empty() {
-                    return Err(TopologyError::Dangerous(dangers.join("; ")));
-                }
-                let descriptions = rebalance.staged.iter().map(|change| self.describe(layout, change));
-                self.start_plan(layout, plan, descriptions.collect())
-            })
-            .await?;
+        let layout = self.change(|layout| self.with_staged_plan(layout, policy)).await?;
         Ok(self.info(&layout))
     }
 

@@ -11,6 +11,7 @@ use crate::ring::{Layout, MemberChange, Partition, Reassignment};
 use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 
 use super::catch_up::is_rebalancing;
+use super::doubling::staged_doubling;
 use super::service::{MemberProgress, RebalanceState, Topology};
 
 /// The maximum number of per-partition wait reasons that a node reports.
@@ -25,7 +26,7 @@ const ESTIMATE_DIVISOR: u64 = 10;
 pub struct LayoutInfo {
     /// The layout version.
     pub version: u64,
-    /// The total number of partitions.
+    /// The number of ring partitions, which excludes ranges.
     pub partitions: u32,
     /// All members, sorted by name.
     pub members: Vec<MemberInfo>,
@@ -150,7 +151,7 @@ pub struct Transfers {
     pub progress: Option<PlanProgress>,
     /// The number of partitions that have not finished moving.
     pub partitions_left: u32,
-    /// The total number of partitions.
+    /// The total number of partitions, including ranges.
     pub partitions: u32,
     /// The progress of each member, sorted by name, followed by removed nodes that are still
     /// running.
@@ -281,8 +282,9 @@ impl Topology {
         let rebalance = layout.course();
         let commit = rebalance.history.last().filter(|_| is_rebalancing(layout))?;
         let remaining = self.unfinished_partitions(layout);
+        // The version that starts a plan moves nothing, although a doubling starts epochs in it.
         let is_of_plan =
-            |reassignment: &Reassignment| reassignment.epoch.version() >= commit.version;
+            |reassignment: &Reassignment| reassignment.epoch.version() > commit.version;
         let changed = rebalance.shifts.iter().filter(|(_, reassignment)| is_of_plan(reassignment));
         let done = changed.filter(|(partition, _)| !remaining.contains(partition)).count() as u64;
         let now = self.coordinator.site().clock.wall().0;
@@ -324,7 +326,7 @@ impl Topology {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         LayoutInfo {
             version: layout.version().0,
-            partitions: layout.partitions().get(),
+            partitions: layout.ring_size().get(),
             members,
             is_moving: is_rebalancing(layout),
             partitions_left: self.partitions_left(layout),
@@ -343,7 +345,8 @@ impl Topology {
 
     pub(super) fn staged(&self, layout: &Layout) -> Vec<StagedInfo> {
         let staged = layout.course().staged.iter();
-        staged.map(|change| StagedInfo { what: self.describe(layout, change) }).collect()
+        let changes = staged.map(|change| self.describe(layout, change));
+        staged_doubling(layout).into_iter().chain(changes).map(|what| StagedInfo { what }).collect()
     }
 
     /// Returns this node's transfer progress.
@@ -379,7 +382,7 @@ impl Topology {
             is_moving: is_rebalancing(layout),
             progress: self.progress(layout),
             partitions_left: self.partitions_left(layout),
-            partitions: layout.partitions().get(),
+            partitions: u32::try_from(layout.partition_count()).unwrap_or(u32::MAX),
             nodes,
             silent,
         }

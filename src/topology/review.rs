@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use crate::membership::facts;
+use crate::registry::bucket_of;
 use crate::replication::ReplicaSet;
 use crate::ring::{Layout, NodeReport};
 use crate::types::NodeId;
 
-use super::loss::UnavailableNodes;
+use super::loss::{UnavailableNodes, bucket_list};
 use super::proposal::TopologyError;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
@@ -46,6 +47,27 @@ impl Topology {
         names.join(", ")
     }
 
+    /// Returns a warning if the target layout has too few nodes for the ranges of some buckets.
+    pub(super) fn narrowing_warning(&self, layout: &Layout, target: &Layout) -> Option<String> {
+        let nodes = target.storage_nodes();
+        let narrowed = layout.splits().shards.iter().filter(|shard| {
+            shard
+                .ranges
+                .iter()
+                .any(|it| usize::from(it.replicas.min(shard.wanted_replicas)) > nodes)
+        });
+        let buckets = narrowed.filter_map(|it| self.registry.bucket_by_id(bucket_of(&it.routing)?));
+        let names: BTreeSet<String> = buckets.map(|bucket| bucket.name.to_string()).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the number of metadata replicas of {} would drop to {nodes}, so fewer nodes may \
+                 be down at once",
+                bucket_list(&names)
+            )
+        })
+    }
+
     /// Returns warnings for nodes that gain partitions and end up with far more than their share by
     /// capacity.
     pub(super) fn overload_warnings(&self, layout: &Layout, target: &Layout) -> Vec<String> {
@@ -61,6 +83,15 @@ impl Topology {
         };
         overloads(layout, target).into_iter().map(warning).collect()
     }
+}
+
+/// Counts the range replicas that the target layout assigns to a node that does not have them.
+pub(super) fn range_moves(layout: &Layout, target: &Layout) -> usize {
+    let gains = target.splits().ranges().map(|range| {
+        let current = layout.preference_list(range.partition);
+        range.replica_nodes().iter().filter(|node| !current.is_owner(**node, usize::MAX)).count()
+    });
+    gains.sum()
 }
 
 struct Overload {

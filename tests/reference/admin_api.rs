@@ -9,13 +9,13 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ExprMethodCall};
 
 use crate::admin::{
-    AdminError, BucketInfo, BytesReport, ClusterStatus, CommitRequest, CreateBucketRequest,
-    CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, GrantRequest,
-    HintsReport, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo,
-    KeyUsageQuery, KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest,
-    ObjectList, ObjectListQuery, PartitionsReport, RebuildApproval, RepairReport, RepairRequest,
-    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange,
-    SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    AdminError, BucketDetails, BucketInfo, BytesReport, ClusterStatus, CommitRequest,
+    CreateBucketRequest, CreateKeyRequest, DiskChange, DisksReport, EncryptionChange,
+    EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport,
+    InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
+    LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval, RepairReport,
+    RepairRequest, RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport,
+    SecretChange, SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
@@ -78,7 +78,7 @@ fn cluster_operations() -> Vec<Operation> {
             "partitions",
             "List each partition's replicas and latest verification.",
         )
-        .returns::<PartitionsReport>(),
+        .returns::<PartitionMap>(),
         op(
             "get /v1/traffic",
             "traffic",
@@ -105,6 +105,12 @@ fn membership_operations() -> Vec<Operation> {
         op("post /v1/layout/stage", "stage", "Stage membership changes.")
             .body::<StageRequest>()
             .returns::<LayoutInfo>(),
+        op(
+            "post /v1/layout/stage/double-partitions",
+            "stageDoubling",
+            "Stage a doubling of the ring.",
+        )
+        .returns::<LayoutInfo>(),
         op("post /v1/layout/clear", "clear", "Discard the staged changes.").returns::<LayoutInfo>(),
         op("get /v1/layout/plan", "plan", "Preview a commit of the staged changes.")
             .returns::<PlanReport>(),
@@ -186,7 +192,7 @@ fn bucket_operations() -> Vec<Operation> {
             .body::<CreateBucketRequest>()
             .creates::<BucketInfo>(),
         op("get /v1/buckets/{name}", "getBucket", "Get a bucket's settings and usage.")
-            .returns::<BucketInfo>(),
+            .returns::<BucketDetails>(),
         op(
             "patch /v1/buckets/{name}",
             "setBucket",

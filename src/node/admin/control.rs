@@ -18,6 +18,7 @@ use crate::admin::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
     SetKeyRequest, TrafficReport, WorkersReport,
 };
+use crate::admin::{BucketRedundancy, PartitionMap};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::{CatalogError, ReplicaContents};
@@ -290,7 +291,20 @@ impl ClusterControl for AdminBackend {
     }
 
     async fn partitions(&self) -> Result<PartitionsReport, AdminError> {
-        Ok(self.node.partitions_report(&*self.current_layout()?).await)
+        Ok(self.partition_map().await?.ring)
+    }
+
+    async fn partition_map(&self) -> Result<PartitionMap, AdminError> {
+        Ok(self.node.partition_map(&*self.current_layout()?).await)
+    }
+
+    async fn stage_doubling(&self) -> Result<LayoutInfo, AdminError> {
+        self.current_layout()?;
+        self.node.topology.stage_doubling().await.map_err(|error| self.topology_error(error))
+    }
+
+    fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
+        self.node.bucket_redundancy(name)
     }
 
     fn traffic(&self) -> TrafficReport {

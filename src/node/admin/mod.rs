@@ -20,5 +20,6 @@ mod rebuild_approval;
 mod repair;
 mod secret_rotation;
 pub(super) mod status;
+mod survival;
 pub(super) mod traffic;
 mod workers;

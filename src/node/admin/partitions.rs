@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::{PartitionInfo, PartitionsReport};
+use crate::admin::{PartitionInfo, PartitionMap, PartitionsReport, RangeInfo};
 use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use crate::registry::bucket_of;
 use crate::replication::{OperatorCommand, ReplicaSet};
-use crate::ring::Layout;
+use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
 
 impl Node {
     /// Reports all partitions of `layout`. The verification times are gathered from the nodes that
     /// are up.
-    pub(super) async fn partitions_report(&self, layout: &Layout) -> PartitionsReport {
+    pub(super) async fn partition_map(&self, layout: &Layout) -> PartitionMap {
         let inventory = self.repair.inventory(OperatorCommand::Tell).await.unwrap_or_default();
         let verification_times: BTreeMap<_, _> =
             inventory.partitions.iter().map(|it| (it.partition, it.fully_proven_at)).collect();
@@ -25,26 +26,29 @@ impl Node {
                 nodes.len() - 1
             })
         };
-        let mut partitions = Vec::new();
-        for partition in layout.partitions().iter() {
+        let mut placement = |partition: Partition| {
             let mut replicas_in = |layout: &Layout| -> Vec<usize> {
-                ReplicaSet::of(layout, partition)
-                    .owners(DEFAULT_REPLICATION_FACTOR)
-                    .iter()
-                    .map(&mut index_of)
-                    .collect()
+                let replica_set = ReplicaSet::of(layout, partition);
+                replica_set.owners(DEFAULT_REPLICATION_FACTOR).iter().map(&mut index_of).collect()
             };
-            let replicas = replicas_in(layout);
-            let target_replicas =
-                layout.course().goal.as_deref().map(replicas_in).filter(|it| *it != replicas);
+            let owners = replicas_in(layout);
+            let goal = layout.course().goal.as_deref().map(replicas_in).filter(|it| *it != owners);
             let verified_at = verification_times.get(&partition).copied().flatten();
-            let verification_age = verified_at.map(|at| now.saturating_sub(at.millis()) / 1_000);
-            partitions.push(PartitionInfo {
-                owners: replicas,
-                goal: target_replicas,
-                proof_seconds: verification_age,
-            });
+            let proof_seconds = verified_at.map(|at| now.saturating_sub(at.millis()) / 1_000);
+            PartitionInfo { owners, goal, proof_seconds }
+        };
+        let partitions = layout.ring_partitions().map(&mut placement).collect();
+        let mut ranges = Vec::new();
+        for shard in &layout.splits().shards {
+            let bucket = bucket_of(&shard.routing).and_then(|id| self.directory.bucket_by_id(id));
+            ranges.extend(shard.ranges.iter().map(|range| RangeInfo {
+                partition: range.partition.as_u32(),
+                bucket: bucket.as_ref().map(|bucket| bucket.name.to_string()),
+                placement: placement(range.partition),
+            }));
         }
-        PartitionsReport { layout_version: layout.version().0, nodes, partitions }
+        let ring = PartitionsReport { layout_version: layout.version().0, nodes, partitions };
+        let numbers = layout.ring_partitions().map(Partition::as_u32).collect();
+        PartitionMap { ring, numbers, ranges }
     }
 }

@@ -71,11 +71,14 @@ impl Node {
         request: Option<RepairRequest>,
     ) -> Result<OperatorCommand, AdminError> {
         let Some(request) = request else { return Ok(OperatorCommand::Tell) };
-        let partitions =
-            self.membership.holder().current().map_or(0, |layout| layout.partitions().get());
-        if let Some(partition) = request.partition.filter(|partition| *partition >= partitions) {
+        let layout = self.membership.holder().current();
+        let exists =
+            |number: u32| layout.as_ref().is_some_and(|it| it.has_partition(number.into()));
+        if let Some(partition) = request.partition.filter(|number| !exists(*number)) {
+            let partitions = layout.as_ref().map_or(0, |layout| layout.partition_count());
             let message = format!(
-                "partition {partition} does not exist: the partition count is {partitions}"
+                "partition {partition} does not exist: the partition count is {partitions}, and \
+                 'quorate locate' shows the partition of a key"
             );
             return Err(AdminError::new(ErrorKind::Invalid, message).next("quorate ring"));
         }

@@ -37,7 +37,7 @@ fn capacity_bytes(capacity: Capacity) -> ByteCount {
 /// Returns each node's fraction of all partition replicas, at the default replication factor.
 fn replica_shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
-    for partition in layout.partitions().iter() {
+    for partition in layout.ring_partitions() {
         for &replica in ReplicaSet::of(layout, partition).owners(DEFAULT_REPLICATION_FACTOR) {
             *counts.entry(replica).or_default() += 1;
         }
@@ -63,8 +63,7 @@ fn count_zone_spread_partitions(layout: &Layout) -> usize {
         .collect();
     let wanted = zones(&storage_nodes).min(DEFAULT_REPLICATION_FACTOR);
     layout
-        .partitions()
-        .iter()
+        .ring_partitions()
         .filter(|&partition| {
             zones(ReplicaSet::of(layout, partition).owners(DEFAULT_REPLICATION_FACTOR)) >= wanted
         })
@@ -133,6 +132,7 @@ impl Node {
         findings.extend(
             failure_state.findings(&|node| self.holds_last_replica(layout.as_deref(), node)),
         );
+        findings.extend(layout.iter().flat_map(|layout| self.range_findings(layout)));
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
         findings.extend(plan.as_ref().and_then(stalled_plan));
         let mut health =
@@ -143,7 +143,7 @@ impl Node {
             health,
             cluster_id: layout.as_ref().map(|layout| layout.cluster()),
             layout_version: layout.as_ref().map_or(0, |layout| layout.version().0),
-            partitions: layout.as_ref().map_or(0, |layout| layout.partitions().get()),
+            partitions: layout.as_ref().map_or(0, |layout| layout.ring_size().get()),
             default_level,
             redundancy: repair_health.map(|repair_health| repair_health.redundancy.clone()),
             objects: None,
@@ -291,7 +291,7 @@ impl Node {
         nodes.sort_by(|a, b| (&a.zone, &a.name).cmp(&(&b.zone, &b.name)));
         RingReport {
             layout_version: layout.version().0,
-            partitions: layout.partitions().get(),
+            partitions: layout.ring_size().get(),
             n: u8::try_from(DEFAULT_REPLICATION_FACTOR.min(layout.storage_nodes()))
                 .unwrap_or(u8::MAX),
             balance: replica_report.balance,
@@ -344,9 +344,12 @@ fn health(
     match layout {
         None => parts.push("no layout yet".to_owned()),
         Some((layout, availability)) => {
-            let partitions = layout.partitions().get();
-            let served = partitions as usize - availability.unwritable.count();
+            let partitions = layout.partition_count();
+            let served = partitions.saturating_sub(availability.unwritable.count());
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
+            if layout.range_count() > 0 {
+                parts.push(format!("{} of them are index ranges", layout.range_count()));
+            }
             parts.push(format!("layout version {}", layout.version().0));
         }
     }

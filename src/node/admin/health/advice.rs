@@ -200,7 +200,7 @@ impl<'a> FailureState<'a> {
 /// Returns a finding if the running plan makes no progress.
 pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
     let summary = format!(
-        "the membership change is stalled at {} of {} partitions: {}",
+        "the layout change is stalled at {} of {} partitions: {}",
         plan.done,
         plan.partitions,
         plan.stalled.as_ref()?

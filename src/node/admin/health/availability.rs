@@ -11,12 +11,16 @@
 //!   against its own read and write quorums.
 //! - *A replica is up, but is joining or being rebuilt.* It does not count toward any quorum of
 //!   that partition.
+//! - *A bucket has ranges.* Each range is evaluated with its own replicas and its bucket's level. A
+//!   bucket whose shards have all left the ring needs no quorum there: any one replica serves a
+//!   body, and the object health check reports the bodies that cannot be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::{Finding, QuorumShortfall, WithoutQuorum};
 use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
 use crate::registry::settings::KvMode;
+use crate::registry::{BucketRecord, bucket_of, shards};
 use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
 use crate::topology::UncountedReplicas;
@@ -92,11 +96,33 @@ pub(in crate::node) struct QuorumAvailability {
 }
 
 /// The quorums that the buckets need.
+#[derive(Default)]
 pub(in crate::node) struct QuorumRequirements {
     /// Replication factors that need a majority of their replicas.
     pub(in crate::node) majorities: BTreeSet<usize>,
     /// The replication factor and the consistency level of each bucket.
     pub(in crate::node) levels: BTreeSet<(usize, Level)>,
+    /// The requirements of each range, which replace those of the ring. The ranges of deleted
+    /// buckets have no entry.
+    pub(in crate::node) ranges: BTreeMap<Partition, RangeQuorum>,
+}
+
+/// The quorums that one range needs.
+#[derive(Clone, Copy)]
+pub(in crate::node) struct RangeQuorum {
+    replicas: usize,
+    level: Level,
+    needs_majority: bool,
+}
+
+impl RangeQuorum {
+    fn requirements(self) -> QuorumRequirements {
+        QuorumRequirements {
+            majorities: self.needs_majority.then_some(self.replicas).into_iter().collect(),
+            levels: BTreeSet::from([(self.replicas, self.level)]),
+            ranges: BTreeMap::new(),
+        }
+    }
 }
 
 /// Evaluates the quorums of every partition. `ability_of` returns the ability of a member.
@@ -123,7 +149,11 @@ pub(in crate::node) fn availability(
             (*node, if counts { of_member(node) } else { NodeAbility::Down })
         };
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
-        availability.evaluate(partition, &nodes, requirements);
+        if !partition.is_range() {
+            availability.evaluate(partition, &nodes, requirements);
+        } else if let Some(range) = requirements.ranges.get(&partition) {
+            availability.evaluate(partition, &nodes, &range.requirements());
+        }
         let is_degraded =
             replica_set.owners(largest_factor).iter().any(|it| of_member(it) == NodeAbility::Down);
         availability.under_replicated += usize::from(is_degraded);
@@ -191,12 +221,31 @@ fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTree
 
 impl Node {
     /// Returns the quorum requirements of all buckets, as input for [`availability`].
-    pub(in crate::node) fn quorum_requirements(&self) -> QuorumRequirements {
+    pub(in crate::node) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
         let buckets = self.directory.buckets();
-        QuorumRequirements {
-            majorities: majority_factors(buckets.iter().map(|it| (it.n, it.level, it.settings.kv))),
-            levels: buckets.iter().map(|it| (usize::from(it.n), it.level)).collect(),
+        let is_on_ring = |bucket: &&BucketRecord| {
+            layout.range_count() == 0
+                || shards(bucket).iter().any(|routing| layout.splits().shard(routing).is_none())
+        };
+        let on_ring: Vec<&BucketRecord> =
+            buckets.iter().map(|it| &**it).filter(is_on_ring).collect();
+        let mut requirements = QuorumRequirements::default();
+        if buckets.is_empty() || !on_ring.is_empty() {
+            requirements.majorities =
+                majority_factors(on_ring.iter().map(|it| (it.n, it.level, it.settings.kv)));
+            requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
         }
+        for shard in &layout.splits().shards {
+            let bucket = bucket_of(&shard.routing).and_then(|id| self.directory.bucket_by_id(id));
+            let Some(bucket) = bucket else { continue };
+            let needs_majority = !bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Strong;
+            requirements.ranges.extend(shard.ranges.iter().map(|range| {
+                let replicas = usize::from(range.replicas);
+                let level = bucket.level.widened(bucket.n.into(), replicas);
+                (range.partition, RangeQuorum { replicas, level, needs_majority })
+            }));
+        }
+        requirements
     }
 }
 
@@ -293,10 +342,8 @@ mod tests {
     /// Evaluates a three-node cluster for the given replication factors, with the nodes in `down`
     /// unavailable.
     fn with_nodes_down(down: &[u8], factors: &[usize]) -> QuorumAvailability {
-        let requirements = QuorumRequirements {
-            majorities: factors.iter().copied().collect(),
-            levels: BTreeSet::new(),
-        };
+        let requirements =
+            QuorumRequirements { majorities: factors.iter().copied().collect(), ..<_>::default() };
         evaluate_cluster(down, &requirements, &UncountedReplicas::new())
     }
 
@@ -325,8 +372,7 @@ mod tests {
 
     #[test]
     fn joining_replica_does_not_count_toward_a_quorum() {
-        let requirements =
-            QuorumRequirements { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+        let requirements = QuorumRequirements { majorities: BTreeSet::from([3]), ..<_>::default() };
         let joining =
             UncountedReplicas::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
 
@@ -343,6 +389,7 @@ mod tests {
             let requirements = QuorumRequirements {
                 majorities: BTreeSet::from([3]),
                 levels: BTreeSet::from([(n, level)]),
+                ..<_>::default()
             };
             let availability = evaluate_cluster(&[1], &requirements, &UncountedReplicas::new());
             (availability.unreadable.count(), availability.unwritable.count())

@@ -140,6 +140,11 @@ health_codes! {
             mark it out and restore its redundancy. The finding states the reason.",
         action: "Start the member or replace it. `quorate node list` shows the reason for each \
             member.";
+    MetadataNarrow = "METADATA_NARROW", Warning,
+        meaning: "A bucket has fewer metadata replicas than its erasure code needs, and the cluster \
+            cannot add them. The finding states the reason.",
+        action: "Upgrade all nodes, give the bucket a level other than `all` or explicit quorum \
+            sizes, or free ranges by deleting buckets. `quorate bucket info` shows the effect.";
     DuplicateNodes = "NODES_ALIKE", Warning,
         meaning: "Two running nodes have the same name or address. If one of them loses its disk, \
             the cluster cannot tell which member to rebuild.",
@@ -215,6 +220,10 @@ health_codes! {
             a node that is down.",
         action: "Run `quorate transfers` to see the cause. Start any node that is down, and resume \
             repair if it is paused.";
+    RangeLimit = "RANGE_LIMIT", Warning,
+        meaning: "The cluster has the maximum number of ranges, so growing ranges are no longer \
+            split and nodes may fill unevenly.",
+        action: "Delete buckets that are no longer needed, and raise `index.split_size`.";
     Rebuilding = "REBUILDING", Warning,
         meaning: "A node lost its data directory and is copying its partitions from other replicas. \
             It does not count toward the quorum of a partition until that partition is restored.",

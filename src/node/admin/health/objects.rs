@@ -131,9 +131,10 @@ impl Node {
             update(shard, &|loss, bucket| {
                 let routing = ShardId::all_of(bucket).find(|(id, _)| *id == shard);
                 let partition = layout.as_ref().zip(routing);
-                let partition =
-                    partition.map(|(layout, (_, routing))| layout.partition_of(&routing));
-                loss.partitions.extend(partition.map(|partition| partition.as_u32()));
+                // The record does not name the range, so every range of the shard is listed.
+                let partitions =
+                    partition.map(|(layout, (_, routing))| layout.partitions_of_shard(&routing));
+                loss.partitions.extend(partitions.iter().flatten().map(|it| it.as_u32()));
                 loss.partitions.sort_unstable();
                 loss.partitions.dedup();
                 loss.lost_shards = loss.lost_shards.saturating_add(1);

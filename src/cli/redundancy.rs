@@ -1,0 +1,43 @@
+//! The part of `quorate bucket info` that shows the failures that a bucket survives.
+
+use crate::admin::{BucketRedundancy, Survival, Tolerance};
+use crate::types::counted;
+
+use super::table::Table;
+
+fn describe(tolerance: Option<Tolerance>) -> String {
+    let Some(Tolerance { nodes, zones }) = tolerance else { return "exceeded".to_owned() };
+    format!("{} or {}", counted(nodes.into(), "node"), counted(zones.into(), "zone"))
+}
+
+fn row(name: &str, survives: Survival) -> [String; 4] {
+    let Survival { available, durable, recent_writes } = survives;
+    [name.to_owned(), describe(available), describe(durable), describe(recent_writes)]
+}
+
+/// Renders the redundancy of a bucket whose replication factor is `n`.
+pub(super) fn render(redundancy: &BucketRedundancy, n: u8) -> String {
+    let BucketRedundancy {
+        ranges, metadata_replicas: now, metadata_replicas_wanted: wanted, ..
+    } = redundancy;
+    let state = match &redundancy.narrow_because {
+        Some(reason) => format!(" instead of {wanted}, because {reason}"),
+        None if now < wanted => format!(", widening to {wanted}"),
+        None => String::new(),
+    };
+    let down = match redundancy.nodes_down {
+        0 => String::new(),
+        down => format!(", in addition to {} down", counted(down.into(), "node")),
+    };
+    let mut table =
+        Table::new(&["Data", "Stays available", "Loses nothing", "Loses no recent write"]);
+    table.row(row("whole bucket", redundancy.survives));
+    redundancy.parts.iter().for_each(|part| table.row(row(&part.name, part.survives)));
+    format!(
+        "\nRanges: {ranges} · metadata replicas: {now}{state}\n\
+         Failures that the bucket survives now{down}:\n{}Limited by: {}\n\
+         Small bodies that are not packed yet are replicated bodies in every storage class (n={n}).\n",
+        table.render(),
+        redundancy.limited_by.join(", ")
+    )
+}

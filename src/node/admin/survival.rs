@@ -1,0 +1,157 @@
+//! The failures that a bucket survives, computed from the placement of its metadata and bodies.
+//!
+//! Every figure is the worst case over all partitions and over all choices of failing nodes. A node
+//! that is down, and a replica that does not count toward quorums, has already failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::admin::{BucketPart, BucketRedundancy, Survival, Tolerance};
+use crate::blob::fragment_write_quorum;
+use crate::node::quorum::ability;
+use crate::node::start::Node;
+use crate::registry::settings::KvMode;
+use crate::registry::{BucketRecord, shards};
+use crate::replication::{Level, ReplicaSet};
+use crate::ring::{Layout, Partition};
+use crate::topology::UncountedReplicas;
+use crate::types::{Code, NodeId, Zone};
+
+use super::health::availability::NodeAbility;
+use super::health::ranges::{metadata_replicas, replicas_needed};
+
+/// A layout with the failures that have already happened.
+struct ClusterView<'a> {
+    layout: &'a Layout,
+    down: BTreeSet<NodeId>,
+    uncounted: UncountedReplicas,
+}
+
+fn smaller(one: Option<Tolerance>, other: Option<Tolerance>) -> Option<Tolerance> {
+    let (one, other) = one.zip(other)?;
+    Some(Tolerance { nodes: one.nodes.min(other.nodes), zones: one.zones.min(other.zones) })
+}
+
+fn weaker(one: Survival, other: Survival) -> Survival {
+    Survival {
+        available: smaller(one.available, other.available),
+        durable: smaller(one.durable, other.durable),
+        recent_writes: smaller(one.recent_writes, other.recent_writes),
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns the failures after which `needed` of `nodes` remain, or `None` if fewer remain now.
+    fn tolerance(
+        &self,
+        partition: Partition,
+        nodes: &[NodeId],
+        needed: usize,
+    ) -> Option<Tolerance> {
+        let is_live = |node: &&NodeId| {
+            !self.down.contains(node)
+                && self.uncounted.get(node).is_none_or(|it| !it.contains(&partition))
+        };
+        let mut zones: BTreeMap<&Zone, usize> = BTreeMap::new();
+        for member in nodes.iter().filter(is_live).filter_map(|node| self.layout.member(*node)) {
+            *zones.entry(&member.zone).or_default() += 1;
+        }
+        let mut loads: Vec<usize> = zones.into_values().collect();
+        loads.sort_unstable();
+        let spare = loads.iter().sum::<usize>().checked_sub(needed)?;
+        let remaining = loads.iter().rev().scan(spare, |left, load| {
+            *left = left.checked_sub(*load)?;
+            Some(())
+        });
+        // A preference list has at most 20 nodes.
+        Some(Tolerance { nodes: spare as u8, zones: remaining.count() as u8 })
+    }
+
+    /// Evaluates replicated bodies, which any one replica can serve.
+    fn replicas(&self, partition: Partition, n: usize, level: Level) -> Survival {
+        let set = ReplicaSet::of(self.layout, partition);
+        let replicas = set.owners(n);
+        let writers = if level.is_sloppy() { set.all() } else { replicas };
+        let unwritten = writers.len().saturating_sub(level.writes(replicas.len()));
+        let durable = self.tolerance(partition, replicas, 1);
+        let recent_writes = smaller(durable, self.tolerance(partition, writers, unwritten + 1));
+        Survival { available: durable, durable, recent_writes }
+    }
+
+    /// Evaluates records, which also need their read and write quorums.
+    fn records(&self, partition: Partition, n: usize, level: Level) -> Survival {
+        let set = ReplicaSet::of(self.layout, partition);
+        let count = set.owners(n).len();
+        let level = level.widened(n, count);
+        let serving = if level.is_sloppy() { set.all() } else { set.owners(n) };
+        let quorum =
+            self.tolerance(partition, serving, level.reads(count).max(level.writes(count)));
+        let stored = self.replicas(partition, n, level);
+        Survival { available: smaller(stored.available, quorum), ..stored }
+    }
+
+    /// Evaluates the bodies in `code`. Returns `None` if the partition has too few nodes for it.
+    fn fragments(
+        &self,
+        partition: Partition,
+        code: Code,
+        n: usize,
+        level: Level,
+    ) -> Option<Survival> {
+        let set = ReplicaSet::of(self.layout, partition);
+        let nodes = set.all().get(..code.fragments())?;
+        // A write waits for all fragments if the loss of a zone would leave none to spare.
+        let is_tight =
+            self.layout.zone_load(partition, code) == code.parity() && level.writes(n) > 1;
+        let written = if is_tight { nodes.len() } else { fragment_write_quorum(code, level) };
+        let durable = self.tolerance(partition, nodes, code.data());
+        let recent_writes = self.tolerance(partition, nodes, nodes.len() - written + code.data());
+        Some(Survival { available: durable, durable, recent_writes })
+    }
+
+    fn parts(&self, bucket: &BucketRecord) -> Vec<BucketPart> {
+        let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
+        let kv_level = if bucket.settings.kv == KvMode::Strong { Level::Strong } else { level };
+        let index = shards(bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
+        let metadata =
+            index.flat_map(|it| [level, kv_level].map(|level| self.records(it, n, level)));
+        let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
+        let mut parts = vec![
+            ("metadata".to_owned(), metadata.reduce(weaker)),
+            ("replicated bodies".to_owned(), bodies.reduce(weaker)),
+        ];
+        for &code in bucket.settings.codes.iter() {
+            let coded =
+                layout.ring_partitions().filter_map(|it| self.fragments(it, code, n, level));
+            parts.push((format!("{code} bodies"), coded.reduce(weaker)));
+        }
+        let part =
+            |(name, survives): (String, Option<_>)| Some(BucketPart { name, survives: survives? });
+        parts.into_iter().filter_map(part).collect()
+    }
+}
+
+impl Node {
+    /// Reports the redundancy of a bucket, or `None` if the bucket or the layout does not exist.
+    pub(super) fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
+        let (bucket, layout) = (self.directory.bucket(name)?, self.membership.holder().current()?);
+        let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
+        let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
+        let view =
+            ClusterView { layout: &layout, down, uncounted: self.topology.uncounted(&layout) };
+        let parts = view.parts(&bucket);
+        let survives = parts.iter().map(|part| part.survives).reduce(weaker)?;
+        let nodes = |survival: Survival| survival.available.map(|it| it.nodes);
+        let limits = parts.iter().filter(|part| nodes(part.survives) == nodes(survives));
+        let index = shards(&bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
+        Some(BucketRedundancy {
+            ranges: index.filter(|partition| partition.is_range()).count() as u32,
+            metadata_replicas: metadata_replicas(&layout, &bucket) as u8,
+            metadata_replicas_wanted: replicas_needed(&layout, &bucket) as u8,
+            narrow_because: self.narrow_metadata(&layout, &bucket).map(|cause| cause.reason),
+            nodes_down: view.down.len() as u32,
+            survives,
+            limited_by: limits.map(|part| part.name.clone()).collect(),
+            parts,
+        })
+    }
+}
