@@ -148,6 +148,16 @@ groups:
         for: 1h
         annotations:
           summary: "Re-encoding on this node keeps failing and makes no progress. Run 'quorate transfers' for the cause."
+      - alert: QuorateMetadataNarrow
+        expr: quorate_layout_narrow_buckets > 0
+        for: 1h
+        annotations:
+          summary: "Buckets whose metadata survives fewer failures than their erasure code: {{ $value }}. Run 'quorate status' for the reason."
+      - alert: QuorateRangeLimitNear
+        expr: quorate_layout_ranges > 0.9 * 32768
+        for: 1h
+        annotations:
+          summary: "The cluster has {{ $value }} of at most 32,768 ranges. Delete unused buckets, or raise index.split_size."
       - alert: QuorateSecretMismatch
         expr: quorate_peer_secret_mismatches > 0
         for: 5m

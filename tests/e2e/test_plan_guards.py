@@ -184,7 +184,8 @@ def test_a_replacement_in_another_zone_warns_of_the_node_that_it_overloads(small
     def warnings(by):
         wishes = json.dumps({"wishes": [{"replace": {"node": "n2", "by": by}}]}).encode()
         wait_for(first, lambda: admin(first, "layout/plan", wishes)[0] == 200)
-        return admin(first, "layout/plan", wishes)[1]["warnings"]
+        found = admin(first, "layout/plan", wishes)[1]["warnings"]
+        return [warning for warning in found if "double-partitions" not in warning]
 
     (warning,) = warnings("n5")
     assert re.match(r"n1 would hold 32 partitions instead of 1[5-7],", warning) and "zone a" in warning

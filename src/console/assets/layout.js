@@ -41,6 +41,13 @@ const change = (member) => ask({
   run: ({ capacity, zone }) => stage({ set: { node: member.node_id, capacity: parseBytes(capacity), zone } }),
 });
 
+const doublePartitions = ({ partitions }) => ask({
+  title: 'Double the partitions', action: 'Stage',
+  text: `${STAGED} The commit raises the number of partitions from ${count(partitions)} to ${count(2 * partitions)}, which cannot be undone.`,
+  line: () => 'quorate layout stage double-partitions',
+  run: () => admin('POST', 'layout/stage/double-partitions'),
+});
+
 const notices = (texts, tone) => texts.map((text) => h('p.notice', { class: tone }, sentence(text)));
 
 /** A node may go down while a dialog is open, and a forced change must not accept a danger that was not shown. */
@@ -87,7 +94,8 @@ function planCard({ layout, plan }, does) {
   const controls = [does('Discard', clear), !plan.error && does('Commit', () => commit(plan), 'primary')];
   const staged = h('ul', null, layout.staged.map((it) => h('li', null, it.what)));
   if (plan.error) return card('Plan', { controls }, staged, problem(plan.error));
-  const share = (amount, label) => h('span.meter', null, bar(amount, layout.partitions, label), count(amount));
+  const most = Math.max(layout.partitions, ...plan.members.map((it) => it.after));
+  const share = (amount, label) => h('span.meter', null, bar(amount, most, label), count(amount));
   const difference = ({ before, after }) => `${after > before ? '+' : ''}${count(after - before)}`;
   return card('Plan', { controls, line: 'quorate layout plan' }, staged, table('Plan', [
     { title: 'Node', kind: 'name', cell: (it) => [it.name, ' ', it.joins && badge('joining', 'info'), it.leaves && badge('leaving', 'warn')] },
@@ -128,7 +136,8 @@ function membersCard({ layout, waiting, healing }, does) {
   const capacity = (member) => (isOut(healing.get(member.node_id)) ? healing.get(member.node_id) : member).capacity;
   const offers = (member) => actions(does('Edit', () => change(member), 'quiet'), maintenance(member),
     waiting.length > 0 && does('Replace', () => replace(member, waiting), 'quiet'), does('Remove', () => remove(member), 'quiet'));
-  return card('Members', { line: 'quorate layout show' }, table('Members', [
+  const controls = !layout.is_moving && does('Double partitions', () => doublePartitions(layout), 'quiet');
+  return card('Members', { controls, line: 'quorate layout show' }, table('Members', [
     { title: 'Node', kind: 'name', cell: (it) => it.name },
     { title: 'Zone', cell: (it) => it.zone },
     { title: 'Capacity', kind: 'number', cell: (it) => (capacity(it) ? bytes(capacity(it)) : 'gateway') },

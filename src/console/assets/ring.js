@@ -18,21 +18,23 @@ async function survey() {
   const named = report.nodes.map(about);
   const nodes = named.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   nodes.forEach((node, place) => { node.place = place; });
-  const partitions = report.partitions.map(({ owners: places, goal = [], proof_seconds: age }) => {
+  const partitions = [...report.partitions, ...report.ranges].map(({ owners: places, goal = [], proof_seconds: age, bucket }) => {
     const owners = places.map((place) => named[place]);
     const up = owners.filter((node) => node.liveness === 'up').length;
     const isProven = age != null && age <= (status.redundancy?.fresh_seconds ?? 0);
     const tone = up * 2 <= owners.length ? 'bad' : isProven && up === owners.length ? 'good' : 'warn';
-    return { owners, age, tone, coming: goal.filter((place) => !places.includes(place)).map((place) => named[place]) };
+    return { owners, age, tone, bucket, coming: goal.filter((place) => !places.includes(place)).map((place) => named[place]) };
   });
-  return { ring, nodes, partitions };
+  const numbers = [...report.numbers, ...report.ranges.map((it) => it.partition)];
+  const byNumber = new Map(numbers.map((number, index) => [number, { ...partitions[index], index }]));
+  return { ring, nodes, numbers, byNumber, ranges: report.ranges.length, partitions: partitions.slice(0, report.partitions.length) };
 }
 
 const swatch = (node) => h('span.swatch', { class: colourOf(node.place) });
 const names = (nodes) => nodes.length > 0 && h('span.badges', null, nodes.map((node) =>
   h('span', null, swatch(node), node.name, node.liveness !== 'up' && [' ', badge('down', 'bad')])));
 
-function shares({ ring, nodes }, chosen, choose) {
+function shares({ ring, nodes, ranges }, chosen, choose) {
   const name = (node) => button([swatch(node), node.name], () => choose(node.node_id), { class: 'quiet', 'aria-pressed': String(chosen === node.node_id) });
   return card('Partition distribution', { line: 'quorate ring' }, table('Partition distribution', [
     { title: 'Node', cell: (node) => [name(node), node.liveness !== 'up' && badge('down', 'bad')] },
@@ -40,7 +42,8 @@ function shares({ ring, nodes }, chosen, choose) {
     { title: 'Partitions', kind: 'number', cell: (node) => count(node.partitions) },
     { title: 'Actual share', kind: 'number', cell: (node) => percent(node.owns) },
     { title: 'Ideal share', kind: 'number', cell: (node) => percent(node.fair) },
-  ], nodes), note(`Balance: ${ring.balance.toFixed(2)} (1.00 is ideal). Partitions spread across the maximum number of zones: ${count(ring.zone_spread)} of ${count(ring.partitions)}.`));
+  ], nodes), note(`Balance: ${ring.balance.toFixed(2)} (1.00 is ideal). Partitions spread across the maximum number of zones: ${count(ring.zone_spread)} of ${count(ring.partitions)}.`,
+    ranges > 0 && ` The ring does not show the ${counted(ranges, 'range')} of split index shards.`));
 }
 
 function legend({ nodes }) {
@@ -80,14 +83,14 @@ function finder(buckets, { bucket, key }, found) {
 export async function show(page) {
   let [model, buckets] = await Promise.all([survey(), own('GET', 'buckets').catch(() => [])]);
   let [node, number] = [page.parameters.node, null];
-  const all = model.partitions.length;
   const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div')];
-  const numberField = field({ label: 'Partition number', type: 'number', min: 0, max: all - 1, placeholder: `0 to ${all - 1}`,
+  const numberField = field({ label: 'Partition number', type: 'number', min: 0, placeholder: '0',
     oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
   const mark = () => {
-    const partition = model.partitions[number];
-    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${counted(model.ring.n, 'replica')}`));
+    const [partition, all] = [model.byNumber.get(number), model.partitions.length];
+    update(marked, partition?.index < all ? marks(partition.index, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${counted(model.ring.n, 'replica')}`));
     update(details, !partition ? note('Select a partition in the ring, or enter its number.') : facts({
+      'Range of bucket': partition.bucket,
       Replicas: names(partition.owners),
       'Joining replicas': names(partition.coming),
       'Last verified in sync': partition.age == null ? 'never' : `${span(partition.age)} ago`,
@@ -108,7 +111,7 @@ export async function show(page) {
     mark();
   };
   const picture = svg('svg', { class: 'ring', viewBox: '-208 -208 416 416', role: 'img', 'aria-label': 'Ring diagram. The tables on this page contain the same information.',
-    onclick: (event) => point(partitionAt(event, all)) }, drawn, marked);
+    onclick: (event) => point(model.numbers[partitionAt(event, model.partitions.length)]) }, drawn, marked);
   fill(page.root, heading('Ring'), h('div.columns', null,
     h('div.stack', null, card(null, {}, picture, explained), card('Partition', {}, h('div.row', null, numberField, details))),
     h('div.stack', null, sharesPlace, card('Locate a key', {}, finder(buckets, page.parameters, point)))));

@@ -8,10 +8,10 @@ import { ask } from './dialog.js';
 import { SETTINGS } from './documents.js';
 import { fill, h } from './dom.js';
 import { editorCard } from './editor.js';
-import { moment, quota, replicaCount } from './format.js';
+import { counted, moment, quota, replicaCount } from './format.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
-import { actions, button, card, facts, note, problem } from './widgets.js';
+import { actions, button, card, facts, note, problem, table } from './widgets.js';
 
 /** What cannot be undone is done only by who types the bucket's name. */
 function confirmation(name) {
@@ -28,6 +28,24 @@ async function deleteBucket({ name }) {
   if (deleted) location.hash = to('buckets');
 }
 
+/** The failures that the bucket survives now, for each way in which it stores data. */
+function survival({ survives, parts, limited_by: limits, nodes_down: down }) {
+  const column = (title, field) => ({
+    title, cell: ({ survives: { [field]: it } }) => (it ? `${counted(it.nodes, 'node')} or ${counted(it.zones, 'zone')}` : 'exceeded'),
+  });
+  return [table('Failures that the bucket survives', [
+    { title: 'Data', kind: 'name', cell: (it) => it.name },
+    column('Stays available', 'available'), column('Loses nothing', 'durable'), column('Loses no recent write', 'recent_writes'),
+  ], [{ name: 'whole bucket', survives }, ...parts]),
+  note(`Limited by: ${limits.join(', ')}.`, down > 0 && ` These failures are in addition to ${counted(down, 'node')} down.`,
+    ' Small bodies that are not packed yet are replicated bodies in every storage class.')];
+}
+
+function metadataReplicas({ metadata_replicas: now, metadata_replicas_wanted: wanted, narrow_because: reason }) {
+  if (reason) return `${now} instead of ${wanted}, because ${reason}`;
+  return now < wanted ? `${now}, widening to ${wanted}` : now;
+}
+
 async function generalCard(bucket, changed) {
   const told = session.is_operator ? await admin('GET', `buckets/${bucket.name}`) : null;
   const everything = [{ key: '', isFolder: true }];
@@ -37,11 +55,13 @@ async function generalCard(bucket, changed) {
     'Consistency level': bucket.level,
     Guarantee: told?.label,
     'Replication factor': replicaCount(bucket),
+    'Metadata replicas': told?.redundancy && metadataReplicas(told.redundancy),
+    Ranges: told?.redundancy?.ranges,
     'Storage class': told ? `${bucket.class}, stored as ${told.kept_as}` : bucket.class,
     Quota: quota(bucket.quota),
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
-  }), !told && note('Only operators can change the consistency level, storage class and quota.'),
+  }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class and quota.'),
   actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
     (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));
 }
