@@ -32,8 +32,8 @@ def test_ring_doubles_while_a_node_is_added_under_load(small_cluster):
         first.cli("repair", "resume")
         first.cli("transfers", "--watch")
 
-    load.audit([*clients, new.s3()])
-    assert load.count() > 0 and read_all(new, "settled", bodies) == {200}
+    assert load.audit([*clients, new.s3()]) == [] and load.wrong == []
+    assert load.done > 0 and read_all(new, "settled", bodies) == {200}
     ring, report = admin(new, "ring")[1], admin(new, "ring/partitions")[1]
     assert ring["partitions"] == len(set(report["numbers"])) == len(report["partitions"]) == 2 * PARTITIONS
     assert all(45 <= node["partitions"] <= 51 for node in ring["nodes"]), ring
