@@ -1,9 +1,15 @@
 """Doubling the partitions in a layout plan, together with a membership change and under load."""
 
 from load import Load
-from membership import PARTITIONS, admin, fill, read_all, small_cluster, status, wait_until_healthy
-
-__all__ = ["small_cluster"]
+from membership import (
+    PARTITIONS,
+    admin,
+    fill,
+    read_all,
+    small_cluster,  # noqa: F401 - a fixture
+    status,
+    wait_until_healthy,
+)
 
 DOUBLE = ("layout", "stage", "double-partitions")
 

@@ -5,9 +5,16 @@ import json
 import pytest
 
 from content import KIB, data
-from membership import admin, destroy, findings, read_all, small_cluster, wait_for, wait_until_down, wait_until_moved
-
-__all__ = ["small_cluster"]
+from membership import (
+    admin,
+    destroy,
+    findings,
+    read_all,
+    small_cluster,  # noqa: F401 - a fixture
+    wait_for,
+    wait_until_down,
+    wait_until_moved,
+)
 
 BUCKET = "archive"
 

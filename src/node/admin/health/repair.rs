@@ -5,6 +5,7 @@ use crate::admin::{Finding, Redundancy};
 use crate::node::start::Node;
 use crate::object_health::ClusterObjects;
 use crate::replication::OperatorCommand;
+use crate::topology::is_range_plan;
 use crate::types::counted;
 
 use super::codes::HealthCode;
@@ -13,6 +14,8 @@ use super::codes::HealthCode;
 pub(in crate::node) struct RepairHealth {
     pub(in crate::node) redundancy: Redundancy,
     paused_nodes: usize,
+    /// The ranges that have no verification yet because the cluster is still placing them.
+    unplaced_ranges: u32,
 }
 
 impl RepairHealth {
@@ -28,7 +31,7 @@ impl RepairHealth {
         let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
             &self.redundancy;
         let mut findings = Vec::new();
-        if proven < partitions {
+        if proven + self.unplaced_ranges < *partitions {
             let summary = format!(
                 "replicas are not verified in sync for {} of {partitions} partitions (never \
                  verified: {never_proven}); a verification expires after {fresh_seconds} s or \
@@ -58,6 +61,13 @@ impl Node {
         let mut inventory = self.repair.inventory(OperatorCommand::Tell).await.ok()?;
         let objects = self.check_objects(&mut inventory).await;
         let paused_nodes = inventory.nodes.values().filter(|node| node.paused).count();
-        Some((RepairHealth { redundancy: self.redundancy(&inventory), paused_nodes }, objects))
+        let layout = self.membership.holder().current()?;
+        let is_placing = layout.splits().needs_placement || is_range_plan(&layout);
+        let unplaced = inventory
+            .partitions
+            .iter()
+            .filter(|it| is_placing && it.partition.is_range() && !it.ever_proven);
+        let (redundancy, unplaced_ranges) = (self.redundancy(&inventory), unplaced.count() as u32);
+        Some((RepairHealth { redundancy, paused_nodes, unplaced_ranges }, objects))
     }
 }
