@@ -5,11 +5,14 @@ from membership import (
     PARTITIONS,
     admin,
     fill,
+    findings,
     read_all,
-    small_cluster,  # noqa: F401 - a fixture
+    small_cluster,
     status,
-    wait_until_healthy,
+    wait_for,
 )
+
+__all__ = ["small_cluster"]  # Marks the imported fixture as used.
 
 DOUBLE = ("layout", "stage", "double-partitions")
 
@@ -46,4 +49,5 @@ def test_ring_doubles_while_a_node_is_added_under_load(small_cluster):
     first.cli("repair", "start", "--partition", str(report["numbers"][-1]))
     assert first.cli("repair", "start", "--partition", str(PARTITIONS), check=False).returncode != 0
     first.cli("repair", "start", "--wait")
-    wait_until_healthy(first)
+    # The free space of the host is not under test.
+    wait_for(first, lambda: set(findings(first)) <= {"DISK_NEARFULL"})

@@ -10,11 +10,13 @@ from membership import (
     destroy,
     findings,
     read_all,
-    small_cluster,  # noqa: F401 - a fixture
+    small_cluster,
     wait_for,
     wait_until_down,
     wait_until_moved,
 )
+
+__all__ = ["small_cluster"]  # Marks the imported fixture as used.
 
 BUCKET = "archive"
 
