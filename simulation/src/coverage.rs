@@ -77,6 +77,7 @@ pub const MARKS: &[&str] = &[
     "a node dropped its non-owned rows",
     "a possible orphan is checked against a quorum",
     "a promise blocks a value that another replica holds",
+    "a purge proceeds without a member's confirmation",
     "a purged row is not resurrected",
     "a quota rejects a write",
     "a read ignores a replica that differs from the majority",

@@ -186,6 +186,63 @@ pub const TABLE: &[Entry] = &[
         4,
         "a deleted value reappears",
     ),
+    test(
+        Mutation::PurgePastKvHints,
+        ("strong", "outages::hinted_values_on_a_returning_node_are_neither_lost_nor_resurrected"),
+        1,
+        "an acknowledged value is lost",
+    ),
+    test(
+        Mutation::PurgePastObjectHints,
+        ("strong", "outages::hinted_objects_on_a_returning_node_are_neither_lost_nor_resurrected"),
+        1,
+        "an acknowledged object is lost",
+    ),
+    test(
+        Mutation::PurgeWithStaleBuckets,
+        (
+            "strong",
+            "outages::replicas_that_are_cut_off_allow_for_a_sloppy_bucket_that_they_do_not_know",
+        ),
+        1,
+        "an acknowledged object is lost",
+    ),
+    test(
+        Mutation::PurgeAfterReassignment,
+        ("strong", "outages::no_replica_purges_if_the_epoch_changes_during_the_round"),
+        1,
+        "a tombstone is purged in an epoch that was not verified",
+    ),
+    test(
+        Mutation::FenceVotersOnly,
+        ("strong", "outages::bucket_change_needs_a_majority_of_the_replicas"),
+        1,
+        "a change is acknowledged while two replicas lack it",
+    ),
+    test(
+        Mutation::FenceNewReplicasOnly,
+        ("strong", "outages::bucket_change_needs_a_majority_of_the_previous_replicas"),
+        1,
+        "a change is acknowledged while two previous replicas lack it",
+    ),
+    test(
+        Mutation::FenceWithStaleLayout,
+        ("strong", "outages::bucket_change_does_not_count_replicas_of_an_outdated_layout"),
+        1,
+        "a change is acknowledged while two new replicas lack it",
+    ),
+    test(
+        Mutation::JoinWithoutBuckets,
+        ("strong", "outages::joining_replica_has_the_bucket_epoch_before_it_counts"),
+        1,
+        "a replica counts with an outdated bucket epoch",
+    ),
+    test(
+        Mutation::TrustAnyPeer,
+        ("strong", "outages::members_that_missed_a_change_together_store_no_write"),
+        1,
+        "a replica stores a write from before an acknowledged change",
+    ),
     seeds(
         Mutation::NewcomerCounts,
         ("successors", 1, 60, 20),

@@ -73,6 +73,24 @@ mutations! {
     IgnoreFloors = "ignore-floors",
     /// A replica purges tombstones based on a verification that began before the replica restarted.
     PurgeUnseen = "purge-unseen",
+    /// Keys with siblings are purged although a member that is down may hold hints for them.
+    PurgePastKvHints = "purge-past-kv-hints",
+    /// A sloppy bucket is purged although a member that is down may hold hints for it.
+    PurgePastObjectHints = "purge-past-object-hints",
+    /// A purge relies on a registry that may lack a sloppy bucket.
+    PurgeWithStaleBuckets = "purge-with-stale-buckets",
+    /// The driver of a repair round purges its replica after the partition was reassigned.
+    PurgeAfterReassignment = "purge-after-reassignment",
+    /// A bucket change is acknowledged without a majority of each partition's replicas.
+    FenceVotersOnly = "fence-voters-only",
+    /// A bucket change ignores the previous replicas of a partition that is being reassigned.
+    FenceNewReplicasOnly = "fence-new-replicas-only",
+    /// A bucket change counts replicas in a layout that those replicas have already replaced.
+    FenceWithStaleLayout = "fence-with-stale-layout",
+    /// A joining replica counts without the bucket epochs of the previous replicas.
+    JoinWithoutBuckets = "join-without-buckets",
+    /// A member trusts its registry after a synchronization with any peer, without the voters.
+    TrustAnyPeer = "trust-any-peer",
     /// A joining replica counts towards quorums immediately.
     NewcomerCounts = "newcomer-counts",
     /// Client writes older than the fence are accepted.

@@ -63,9 +63,6 @@
 //! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
 //!   has merged all other previous replicas, even if invariant 3 requires more. Such a plan also
 //!   does not wait for rebuilding replicas. Members that are marked out are never abandoned.
-//! - *Purging.* The coordinator of a repair round checks invariant 8 against the layout with which
-//!   the round started. The other replicas reject the purge if the epoch has changed since then,
-//!   but the coordinator still purges its local replica.
 
 mod assignments;
 mod range_steps;

@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::env::deadline_in;
-use crate::replication::{Level, NodeContext, Outcome, TableId, Version, max_registry_staleness};
+use crate::replication::{
+    Level, NodeContext, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
+};
 use crate::types::BucketId;
 
 use super::changes::RegistryRequest;
@@ -204,11 +206,14 @@ impl Registry {
         let row = change(existing.clone())?;
         let missed = self.replace(Some(&existing), &row, Propagation::fence(&existing)).await?;
         drop(row_lock);
-        if missed != MissedMembers(0) {
+        if missed != MissedMembers::None {
             // Until this delay has passed, members that missed the change may still write with the
             // old epoch and supersede current values.
             let members = self.coordinator.layout()?.members().len();
-            let delay = max_registry_staleness(usize::from(existing.n).min(members));
+            let delay = match missed {
+                MissedMembers::Minorities => VOTER_SYNC_AGE_MAX,
+                _ => max_registry_staleness(usize::from(existing.n).min(members)),
+            };
             self.coordinator.site().clock.sleep(delay).await;
         }
         Ok(())
@@ -230,7 +235,13 @@ impl Registry {
         loop {
             let row = self.active_bucket_row(&bucket.name, bucket.id)?;
             if row.epoch > bucket.epoch {
-                return Ok(row.record().at_level(bucket.asked)?);
+                let mut refreshed = row.record().at_level(bucket.asked)?;
+                // A purge may have passed the start time of the write on the assumption that the
+                // bucket had no hints from that time, so the write must not create one.
+                if refreshed.level.is_sloppy() && !bucket.level.is_sloppy() {
+                    refreshed.level = Level::Strict;
+                }
+                return Ok(refreshed);
             }
             if clock.monotonic() >= deadline {
                 return Err(RegistryError::BucketChanging);

@@ -12,6 +12,7 @@ use crate::codec::{decode_message, encode_message};
 use crate::env::deadline_in;
 use crate::net::{HandlerError, Message, ServiceId, call_large};
 use crate::replication::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
+use crate::ring::LayoutVersion;
 use crate::types::{BucketId, NodeId};
 
 use super::buckets::CreateBucket;
@@ -97,6 +98,8 @@ pub(super) enum RegistryRequest {
         table: TableId,
         sort: String,
     },
+    /// Returns the version of the node's layout.
+    LayoutVersion,
 }
 
 impl RegistryRequest {
@@ -142,6 +145,9 @@ pub(super) enum RegistryReply {
     },
     SecretState {
         state: SecretState,
+    },
+    LayoutVersion {
+        version: LayoutVersion,
     },
     Failed {
         error: RegistryError,
@@ -306,6 +312,10 @@ impl Registry {
             }
             RegistryRequest::SecretState => {
                 return Ok(RegistryReply::SecretState { state: self.secret_state() });
+            }
+            RegistryRequest::LayoutVersion => {
+                let version = self.coordinator.layout()?.version();
+                return Ok(RegistryReply::LayoutVersion { version });
             }
             RegistryRequest::Digest { table } => {
                 let digest = self.table_summary(table).await?.digest;

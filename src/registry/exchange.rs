@@ -1,9 +1,11 @@
 //! Anti-entropy for the fully replicated tables. It delivers changes to members that missed them,
 //! and completes changes whose coordinator failed.
 //!
-//! Every two seconds, each member compares its tables with those of one peer. Members also exchange
-//! accepted Paxos values. A committed change therefore survives even the loss of the only member
-//! that knew of the commit. A member acts only on values that are known to be committed.
+//! Every two seconds, each member compares its tables with those of one metadata voter and one
+//! other peer. It thus reaches a majority of the voters within seconds, in a cluster of any size.
+//! Members also exchange accepted Paxos values. A committed change therefore survives even the loss
+//! of the only member that knew of the commit. A member acts only on values that are known to be
+//! committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +25,7 @@ use crate::replication::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
     UndecidedRows, WritePurpose,
 };
-use crate::ring::Partition;
+use crate::ring::{Layout, Partition};
 use crate::store::{FamilyVersion, StoreError};
 use crate::types::NodeId;
 
@@ -95,7 +98,7 @@ impl FullTable {
 pub(super) struct TableSummary {
     pub(super) digest: u128,
     /// Sort keys of the rows that are not known to be committed.
-    undecided: Vec<Bytes>,
+    pub(super) undecided: Vec<Bytes>,
 }
 
 /// Summary of each table, with the table's change counter at the time that the summary was
@@ -109,6 +112,14 @@ struct ExchangeState {
     peer_index: usize,
     /// Rows that were still uncommitted at the previous exchange.
     pending: BTreeSet<(TableId, Bytes)>,
+}
+
+/// Returns the metadata voters against which freshness is measured. During a change of the voter
+/// set, these are the old voters, because the new voters may not have any data yet.
+fn established_voters(layout: &Layout) -> Vec<NodeId> {
+    let voters = layout.deciders();
+    let before: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
+    if before.is_empty() { voters.nodes } else { before }
 }
 
 /// Builds the error for a peer that could not read its own replica.
@@ -196,9 +207,13 @@ impl Registry {
         let peers: Vec<NodeId> =
             members.iter().copied().filter(|node| *node != me && is_up(node)).collect();
         exchange_state.peer_index = exchange_state.peer_index.wrapping_add(1);
-        if let Some(peer) = peers.get(exchange_state.peer_index % peers.len().max(1)) {
-            self.compare_with(*peer).await;
-        }
+        let voters = established_voters(&layout);
+        self.coordinator.set_registry_voters(&voters);
+        let (voting, others): (Vec<NodeId>, Vec<NodeId>) =
+            peers.iter().copied().partition(|peer| voters.contains(peer));
+        let turn = exchange_state.peer_index;
+        let chosen = [voting, others].map(|group| group.get(turn % group.len().max(1)).copied());
+        join_all(chosen.into_iter().flatten().map(|peer| self.compare_with(peer))).await;
         exchange_state.pending =
             self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
         if peers.is_empty() && members.len() > 1 {
@@ -211,12 +226,6 @@ impl Registry {
             return;
         }
         let (freshness, now) = (Arc::clone(&self.freshness), context.clock.wall());
-        let voter_set = layout.deciders();
-        let before: Vec<NodeId> =
-            voter_set.shift.before.iter().map(|assignment| assignment.node).collect();
-        // During a change of the voter set, freshness is measured against the old voters, because
-        // the new voters may not have any data yet.
-        let voters = if before.is_empty() { voter_set.nodes } else { before };
         let result = blocking(&context.tasks, move || freshness.update(&voters, me, now)).await;
         if let Some(Err(error)) = result {
             tracing::warn!(%error, "failed to store the time of the last registry sync");
@@ -233,7 +242,12 @@ impl Registry {
         Ok(merged)
     }
 
-    async fn exchange(&self, peer: NodeId, table: TableId) -> Result<bool, RegistryError> {
+    /// Works like [`Registry::exchange_all`], but for a single table.
+    pub(super) async fn exchange(
+        &self,
+        peer: NodeId,
+        table: TableId,
+    ) -> Result<bool, RegistryError> {
         if self.digests_match(peer, table).await? {
             return Ok(true);
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::causality::HybridTime;
 use crate::env::UnixMillis;
 use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
 use crate::types::NodeId;
@@ -89,6 +90,11 @@ impl Freshness {
     /// Returns whether the local replica has ever caught up.
     pub(super) fn has_synced(&self) -> bool {
         self.state.lock().fresh_as_of > 0
+    }
+
+    /// Returns whether the freshness time is later than `time`.
+    pub(super) fn is_fresh_as_of(&self, time: HybridTime) -> bool {
+        self.state.lock().fresh_as_of > time.millis()
     }
 
     /// Checks whether the local replica is fresh enough at `now` to authorize requests in a cluster

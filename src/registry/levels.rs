@@ -135,7 +135,7 @@ impl Registry {
         &self,
         bucket: LevelTransition<'_>,
         next: Option<HybridTime>,
-        propagation: Propagation,
+        propagation: Propagation<'_>,
     ) -> Result<(), RegistryError> {
         let LevelTransition { name, id, epoch, sloppy_until } = bucket;
         let _row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;

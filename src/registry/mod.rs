@@ -10,6 +10,7 @@
 //!    operator allows.
 
 mod bucket_settings;
+mod bucket_view;
 mod buckets;
 mod cache;
 mod changes;
@@ -17,6 +18,7 @@ mod credentials;
 mod deletion;
 mod error;
 mod exchange;
+mod fencing;
 mod freshness;
 mod levels;
 mod lock_rule;

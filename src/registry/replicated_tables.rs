@@ -4,6 +4,8 @@
 //! acknowledged, so any node can authorize requests from its local replica. Members that were down
 //! receive the change through [`exchange`](super::exchange).
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::OwnedMutexGuard;
@@ -86,41 +88,50 @@ pub(super) fn paxos_read(context: &NodeContext, tombstone: Bytes) -> PaxosOperat
 /// Set of members that must store a change before it is acknowledged. Members that are up always
 /// receive the change immediately, and the others receive it when they return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Propagation {
+pub(super) enum Propagation<'a> {
     /// The quorum that committed the change.
     Quorum,
-    /// For every key, a majority of its replicas at this replication factor. This is enough to
-    /// fence earlier writes, unless the bucket uses sloppy quorums.
-    ReplicaQuorums(u8),
+    /// For every key of this bucket, a majority of its replicas. This is enough to fence earlier
+    /// writes, unless the bucket uses sloppy quorums (see [`fencing`](super::fencing)).
+    ReplicaQuorums(&'a BucketRow),
     /// All members.
     AllMembers,
 }
 
-impl Propagation {
+impl<'a> Propagation<'a> {
     /// Returns the members that a change to this bucket must reach, so that no earlier write is
     /// acknowledged after the change.
-    pub(super) fn fence(row: &BucketRow) -> Self {
+    pub(super) fn fence(row: &'a BucketRow) -> Self {
         match row.may_take_sloppy_writes() {
             // With sloppy quorums, any member can act as a fallback node, so every member must know
             // of the change.
             true => Self::AllMembers,
-            false => Self::ReplicaQuorums(row.n),
+            false => Self::ReplicaQuorums(row),
         }
     }
 
-    /// Returns the number of members that may miss the change.
+    /// Returns the number of members that may miss the change, whichever members they are.
     fn may_miss(self, members: usize) -> usize {
         match self {
             Self::Quorum => members,
             Self::AllMembers => 0,
-            Self::ReplicaQuorums(n) => consensus::tolerated_failures(usize::from(n).min(members)),
+            Self::ReplicaQuorums(row) => {
+                consensus::tolerated_failures(usize::from(row.n).min(members))
+            }
         }
     }
 }
 
-/// Number of members that have not received a change yet.
+/// Members that have not received a change yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MissedMembers(pub(super) usize);
+pub(super) enum MissedMembers {
+    /// All members have the change.
+    None,
+    /// So few members missed the change that it does not matter which members they are.
+    Few,
+    /// More members missed the change, but they are a minority of each replica set that matters.
+    Minorities,
+}
 
 impl Registry {
     /// Locks a row against other changes on this node. The lock is per row, because the emptiness
@@ -167,7 +178,7 @@ impl Registry {
         &self,
         expected: Option<&R>,
         next: &R,
-        propagation: Propagation,
+        propagation: Propagation<'_>,
     ) -> Result<MissedMembers, RegistryError> {
         self.check_propagation(propagation)?;
         let row = row(R::TABLE, next.key());
@@ -200,22 +211,40 @@ impl Registry {
         }
     }
 
+    /// Describes the members that a change needs in addition to `reached`, or returns `None` if
+    /// `reached` satisfies `propagation`.
+    fn shortfall(
+        &self,
+        layout: &Layout,
+        propagation: Propagation<'_>,
+        reached: &BTreeSet<NodeId>,
+    ) -> Result<Option<String>, RegistryError> {
+        let members = layout.members().len();
+        match propagation {
+            _ if members.saturating_sub(reached.len()) <= propagation.may_miss(members) => Ok(None),
+            Propagation::ReplicaQuorums(bucket) => self.fence_shortfall(layout, bucket, reached),
+            Propagation::Quorum | Propagation::AllMembers => {
+                Ok(Some("all members, because the bucket may accept sloppy writes".to_owned()))
+            }
+        }
+    }
+
     /// Fails early if too many members appear to be down for the change to satisfy `propagation`.
     /// The error names those members.
-    fn check_propagation(&self, propagation: Propagation) -> Result<(), RegistryError> {
+    fn check_propagation(&self, propagation: Propagation<'_>) -> Result<(), RegistryError> {
         let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
         let members = layout.members().iter().map(|member| member.node);
         let is_down = |node: &NodeId| {
             *node != coordinator.site().node
                 && coordinator.peers().liveness(*node) == Liveness::Down
         };
+        let (down, others): (BTreeSet<NodeId>, BTreeSet<NodeId>) = members.partition(is_down);
+        let Some(needed) = self.shortfall(&layout, propagation, &others)? else { return Ok(()) };
         let down: Vec<String> =
-            members.filter(is_down).map(|node| coordinator.peers().name_of(node)).collect();
-        if down.len() <= propagation.may_miss(layout.members().len()) {
-            return Ok(());
-        }
+            down.into_iter().map(|node| coordinator.peers().name_of(node)).collect();
         let reason = format!(
-            "too few members are up to fence writes that started before this change; down: {}",
+            "too few members are up to fence writes that started before this change, which needs \
+             {needed}; down: {}",
             down.join(", ")
         );
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
@@ -226,36 +255,49 @@ impl Registry {
         &self,
         row: &RowKey,
         record: Bytes,
-        propagation: Propagation,
+        propagation: Propagation<'_>,
     ) -> Result<MissedMembers, RegistryError> {
         let coordinator = &self.coordinator;
         let (me, layout) = (coordinator.site().node, coordinator.layout()?);
         let committed = registry_row_write(row, WritePurpose::Repair, &record);
         let local_result = coordinator.replica().write(committed).await;
-        let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
-        let may_miss = propagation.may_miss(members.len());
-        let up = |node: &NodeId| coordinator.peers().liveness(*node) == Liveness::Up;
+        let members: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
+        let is_up =
+            |node: &NodeId| *node == me || coordinator.peers().liveness(*node) == Liveness::Up;
         // Members that appear to be down are contacted only if they are needed, because such a call
         // can take a full request timeout.
-        let down = members.iter().filter(|node| **node != me && !up(node)).count();
-        let others = members.into_iter().filter(|node| *node != me);
-        let targets = others.filter(|node| up(node) || down > may_miss);
+        let mut reached: BTreeSet<NodeId> = members.iter().copied().filter(is_up).collect();
+        if self.shortfall(&layout, propagation, &reached)?.is_some() {
+            reached.clone_from(&members);
+        }
+        let targets: Vec<NodeId> = reached.iter().copied().filter(|node| *node != me).collect();
         let calls =
-            targets.map(|node| coordinator.replicate(node, row, ALL_MEMBERS, record.clone()));
-        // Each node is called once and each error names its node, so the errors can be listed as
-        // they are.
-        let errors = join_all(calls).await.into_iter().filter_map(Result::err);
-        let failed: Vec<String> = errors.map(|error| error.to_string()).collect();
+            targets.iter().map(|to| coordinator.replicate(*to, row, ALL_MEMBERS, record.clone()));
+        let mut reasons = Vec::new();
+        for (node, result) in targets.iter().zip(join_all(calls).await) {
+            if let Err(error) = result {
+                reached.remove(node);
+                // Each error names its node, so the errors can be listed as they are.
+                reasons.push(error.to_string());
+            }
+        }
         // The row is committed and the other members use it, even if the local write failed.
         local_result.map_err(|error| RegistryError::from(error).with_unknown_outcome())?;
-        let missed = failed.len() + if down > may_miss { 0 } else { down };
-        if missed <= may_miss {
-            return Ok(MissedMembers(missed));
+        let missed = members.len() - reached.len();
+        if missed <= propagation.may_miss(members.len()) {
+            return Ok(if missed == 0 { MissedMembers::None } else { MissedMembers::Few });
+        }
+        if let Propagation::ReplicaQuorums(bucket) = propagation {
+            let shortfall = self.confirmed_fence_shortfall(bucket, &reached).await;
+            match shortfall.map_err(RegistryError::with_unknown_outcome)? {
+                None => return Ok(MissedMembers::Minorities),
+                Some(needed) => reasons.insert(0, format!("it needs {needed}")),
+            }
         }
         // The change is committed and will propagate. The caller may retry.
-        let failed = failed.join("; ");
+        let reasons = reasons.join("; ");
         let reason =
-            format!("the change did not reach enough members ({missed} missed it): {failed}");
+            format!("the change did not reach enough members ({missed} missed it): {reasons}");
         Err(RegistryError::Unavailable { outcome: Outcome::Unknown, reason })
     }
 }

@@ -25,7 +25,7 @@ pub struct Registry {
     pub(super) summaries: Arc<TableSummaries>,
     pub(super) contents: Arc<dyn EmptinessCheck>,
     /// Anti-entropy repair, which reports whether replicas were verified. Repair in turn queries
-    /// the registry for replication factors. This is the only dependency cycle among a node's
+    /// the registry about its buckets. This is the only dependency cycle among a node's
     /// components, so the field is set later by [`Registry::rely_on`].
     pub(super) repair: Arc<OnceLock<Weak<Repair>>>,
 }
@@ -61,6 +61,7 @@ impl Registry {
     /// first call has an effect.
     pub fn rely_on(&self, repair: &Arc<Repair>) {
         drop(self.repair.set(Arc::downgrade(repair)));
+        repair.rely_on(Box::new(self.clone()));
     }
 
     /// Returns the background workers, which exchange rows with other members, complete interrupted

@@ -1,8 +1,11 @@
 //! Mapping of a bucket's keys to its index shards, which spread the keys across the ring.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::codec::murmur128;
+use crate::ring::{Layout, Partition};
 use crate::types::{BucketId, Key};
 
 use super::records::BucketRecord;
@@ -25,6 +28,11 @@ pub(crate) fn bucket_of(routing: &[u8]) -> Option<BucketId> {
 /// Returns the routing keys of all index shards of a bucket.
 pub(crate) fn shards(bucket: &BucketRecord) -> Vec<Bytes> {
     (0..bucket.index_shards.max(1)).map(|shard| shard_routing(bucket.id, shard)).collect()
+}
+
+/// Returns the partitions that store the keys of a bucket.
+pub(super) fn partitions_of_bucket(layout: &Layout, bucket: &BucketRecord) -> BTreeSet<Partition> {
+    shards(bucket).iter().flat_map(|routing| layout.partitions_of_shard(routing)).collect()
 }
 
 /// Returns the index shard of a key. This mapping is part of the stored format and must never

@@ -43,6 +43,7 @@ mod quorum;
 mod repair;
 mod replica;
 
+pub(crate) use paxos::VOTER_SYNC_AGE_MAX;
 pub use paxos::{
     ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
     RowChange, RowDecision, RowToChange, max_registry_staleness,
@@ -56,6 +57,7 @@ pub use quorum::{
     CoordinatorParts, Fanout, HeldBy, NewWrite, Payload, QuorumCoordinator, QuorumFailure,
     ReadReceipt, ScanEntry, ScanPage, ScanQuery, Timeouts, WriteReceipt, WriteResponse,
 };
+pub(crate) use repair::anti_entropy::{BucketView, SloppyBuckets};
 pub use repair::anti_entropy::{
     ExchangeSummary, Inventory, NodeRepairStatus, OperatorCommand, PartitionRedundancy,
     REPAIR_SERVICE, RedundancySummary, Repair, RepairSettings, ReplicationFactorRange,

@@ -49,7 +49,7 @@ fn requests() {
         RepairOperation::ExchangeWith { peer: node(2) },
         RepairOperation::RecordVerification { verification: verification() },
         RepairOperation::Fence { fence: TIME },
-        RepairOperation::Purge { purge: TIME },
+        RepairOperation::Purge { purge: TIME.into() },
         RepairOperation::Inventory,
         RepairOperation::Control {
             command: OperatorCommand::Start { partition: Some(Partition(1)), since: TIME },
@@ -58,7 +58,7 @@ fn requests() {
     let requests = operations.map(|operation| RepairRequest {
         layout: 1,
         partition: Partition(3),
-        watermark: TIME,
+        watermark: TIME.into(),
         quorum_status: QuorumStatus::Rebuilding,
         operation,
     });
@@ -73,7 +73,7 @@ fn responses() {
         "repair responses",
         &[
             RepairReply::Compared {
-                watermark: TIME,
+                watermark: TIME.into(),
                 missing: 1,
                 differing: vec![TREE],
                 quorum_status: state,

@@ -6,6 +6,7 @@
 mod changes;
 mod corruption;
 mod harness;
+mod outages;
 mod races;
 mod registers;
 mod registry;

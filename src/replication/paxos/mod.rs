@@ -38,4 +38,5 @@ pub use coordinator::Coordinator;
 pub use operation::{
     OperationKind, PaxosOperation, PaxosReceipt, Resolution, RowChange, RowDecision,
 };
+pub(crate) use registry_sync::VOTER_SYNC_AGE_MAX;
 pub use registry_sync::max_registry_staleness;

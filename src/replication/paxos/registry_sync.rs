@@ -12,6 +12,9 @@
 //!   ([`max_registry_staleness`]). A change that has not reached every member waits that long
 //!   before it is acknowledged. Any write that the member stored in the meantime is therefore
 //!   concurrent with the change and not after it.
+//! - *Many members missed a change, and synchronize only with each other.* Such a change has
+//!   reached a majority of the metadata voters. A member therefore also needs a recent
+//!   synchronization with enough voters to intersect every majority ([`VOTER_SYNC_AGE_MAX`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,11 +24,16 @@ use parking_lot::Mutex;
 use super::Coordinator;
 use crate::consensus::tolerated_failures;
 use crate::env::Monotonic;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::types::NodeId;
 
 /// The interval between registry synchronizations. Each synchronization is with the next peer in
 /// turn.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time for which a synchronization with a metadata voter counts. A member needs up to four of
+/// the seven voters, and synchronizes with one of them in each interval.
+pub(crate) const VOTER_SYNC_AGE_MAX: Duration = SYNC_INTERVAL.saturating_mul(5);
 
 /// Returns how long a member may still consider its registry current after it has missed a bucket
 /// change. `replicas` is the bucket's replication factor. A change may fail to reach up to
@@ -41,6 +49,8 @@ pub fn max_registry_staleness(replicas: usize) -> Duration {
 pub(super) struct RegistrySync {
     /// The start time of the last synchronization with each peer.
     last_synced: Mutex<BTreeMap<NodeId, Monotonic>>,
+    /// The metadata voters other than this node, and the number of them that this node needs.
+    voters: Mutex<(Vec<NodeId>, usize)>,
 }
 
 impl RegistrySync {
@@ -48,13 +58,26 @@ impl RegistrySync {
         self.last_synced.lock().insert(peer, started);
     }
 
+    fn set_voters(&self, voters: &[NodeId], me: NodeId) {
+        let others: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != me).collect();
+        let needed = tolerated_failures(voters.len()) + usize::from(!voters.contains(&me));
+        *self.voters.lock() = (others, needed);
+    }
+
     /// Returns whether this node is certain to know every change to a bucket with replication
     /// factor `replicas`. A change may fail to reach up to [`tolerated_failures`] members,
-    /// including this node, so this node must have synchronized with that many peers recently.
+    /// including this node, so this node must have synchronized with that many peers recently. A
+    /// change that misses more members reaches a majority of the metadata voters instead.
     pub(super) fn is_current(&self, replicas: usize, now: Monotonic) -> bool {
         let (missed, age_max) = (tolerated_failures(replicas), max_registry_staleness(replicas));
         let last_synced = self.last_synced.lock();
-        last_synced.values().filter(|started| now.since(**started) <= age_max).count() >= missed
+        let peers = last_synced.values().filter(|started| now.since(**started) <= age_max);
+        let (voters, needed) = &*self.voters.lock();
+        let voters = voters.iter().filter_map(|voter| last_synced.get(voter));
+        let voters = voters.filter(|started| now.since(**started) <= VOTER_SYNC_AGE_MAX);
+        let has_voters = voters.count() >= *needed || is_planted(Mutation::TrustAnyPeer);
+        // If no replica may miss a change, no replica stores a write from before that change.
+        missed == 0 || (peers.count() >= missed && has_voters)
     }
 }
 
@@ -64,6 +87,12 @@ impl Coordinator {
     pub fn note_compared(&self, peer: NodeId, started: Monotonic) {
         self.paxos_state.registry_sync.record(peer, started);
     }
+
+    /// Sets the metadata voters with which this node must synchronize its registry. The caller must
+    /// set them before it records the first synchronization.
+    pub(crate) fn set_registry_voters(&self, voters: &[NodeId]) {
+        self.paxos_state.registry_sync.set_voters(voters, self.context.node);
+    }
 }
 
 #[cfg(test)]
@@ -72,6 +101,7 @@ mod tests {
 
     use super::RegistrySync;
     use crate::env::Monotonic;
+    use crate::env::mutation::{Mutation, is_planted};
     use crate::types::NodeId;
 
     fn at(seconds: u64) -> Monotonic {
@@ -91,6 +121,23 @@ mod tests {
         assert!(!sync.is_current(5, at(13)));
         sync.record(peer(3), at(12));
         assert!(sync.is_current(5, at(13)));
+    }
+
+    #[test]
+    fn registry_is_stale_until_the_synced_voters_intersect_every_majority() {
+        let (sync, peer) = (RegistrySync::default(), |name| NodeId::from_bytes([name; 16]));
+        let voters = [1, 2, 3, 4, 5].map(peer);
+        sync.set_voters(&voters, peer(9));
+        for name in [1, 2, 8] {
+            sync.record(peer(name), at(10));
+        }
+        assert!(!sync.is_current(3, at(11)), "voters 3, 4 and 5 may have a change");
+
+        sync.set_voters(&voters, peer(3));
+        assert!(sync.is_current(3, at(11)), "this node is the third voter");
+
+        sync.record(peer(8), at(20));
+        assert!(!sync.is_current(3, at(21)));
     }
 
     #[test]

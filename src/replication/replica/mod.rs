@@ -17,6 +17,7 @@ pub(super) mod message;
 pub(super) mod mode;
 pub(super) mod node_context;
 pub(super) mod non_owned;
+pub(super) mod purge_watermarks;
 pub(super) mod read;
 pub(super) mod rebuild;
 pub(super) mod repair_queue;

@@ -18,8 +18,8 @@
 //!   sync.
 //! - *A hint from before a delete is delivered late.* Its timestamp is at or below the watermark
 //!   and the key has no record, so the hint is acknowledged but not stored. A hint that old cannot
-//!   hold an undelivered write, because every member first rejects client writes below the fence
-//!   and then reports its oldest hint.
+//!   hold an undelivered write. The watermark of a table with hints passes a time only after every
+//!   member has started to reject older client writes and has reported that it has no older hint.
 //! - *An old disk is restored.* Its watermark is lower than those of the other replicas. If a row
 //!   on that disk is below a peer's watermark and the peer lacks the row, the exchange erases the
 //!   row instead of spreading it.
@@ -63,6 +63,7 @@ use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 use super::error::ReplicationError;
 use super::hooks::{Guard, IncomingWrite, Verdict, WritePurpose};
 use super::node_context::NodeContext;
+use super::purge_watermarks::PurgeWatermarks;
 
 const PREFIX: &[u8] = b"floor|";
 
@@ -80,11 +81,33 @@ pub struct Watermark {
     /// already has a record, or if the sender's watermark is at least as high.
     #[serde(rename = "p")]
     pub purged: HybridTime,
+    /// The watermarks of all tables, if some of them are lower than `purged`.
+    #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
+    by_table: Option<PurgeWatermarks>,
+}
+
+impl Watermark {
+    fn new(fence: HybridTime, watermarks: PurgeWatermarks) -> Self {
+        let by_table = (!watermarks.are_equal()).then_some(watermarks);
+        Self { fence, purged: watermarks.records, by_table }
+    }
+
+    /// Returns the purge watermarks of all tables.
+    pub(in crate::replication) fn watermarks(self) -> PurgeWatermarks {
+        self.by_table.unwrap_or_else(|| self.purged.into())
+    }
 }
 
 impl Format for Watermark {
     const NAME: &'static str = "partition floor";
     const NUMBER: u16 = 1;
+    const NEWEST: u16 = 2;
+
+    /// Returns the newest format number if the tables have different watermarks. An older release
+    /// must reject such a record, because it would apply the highest watermark to all tables.
+    fn number(&self) -> u16 {
+        if self.by_table.is_some() { Self::NEWEST } else { Self::NUMBER }
+    }
 }
 
 /// The fences and purge watermarks of all partitions on this node.
@@ -177,7 +200,7 @@ impl Watermarks {
             let reason = "this node's clock is behind the partition's write fence";
             return Err(ReplicationError::ClockSkew(reason.to_owned()));
         }
-        self.raise(partition, Watermark { fence, purged: HybridTime::default() }).await
+        self.raise(partition, Watermark::new(fence, PurgeWatermarks::default())).await
     }
 
     /// Raises the purge watermark, so that a record at or below `watermark` can no longer create a
@@ -190,7 +213,16 @@ impl Watermarks {
         partition: Partition,
         watermark: HybridTime,
     ) -> Result<(), ReplicationError> {
-        self.raise(partition, Watermark { fence: watermark, purged: watermark }).await
+        self.raise_watermarks(partition, watermark.into()).await
+    }
+
+    /// Works like [`Watermarks::raise_purged`], but with a watermark for each group of tables.
+    pub(in crate::replication) async fn raise_watermarks(
+        &self,
+        partition: Partition,
+        watermarks: PurgeWatermarks,
+    ) -> Result<(), ReplicationError> {
+        self.raise(partition, Watermark::new(watermarks.records, watermarks)).await
     }
 
     /// Resets the purge watermark of a partition for which this node has no complete replica,
@@ -204,7 +236,7 @@ impl Watermarks {
             Watermark { purged: HybridTime(0), .. } => Ok(()),
             Watermark { fence, .. } => {
                 probe::sometimes("a reassigned replica resets its purge watermark");
-                self.store(partition, Watermark { fence, purged: HybridTime(0) }).await
+                self.store(partition, Watermark::new(fence, PurgeWatermarks::default())).await
             }
         }
     }
@@ -237,10 +269,10 @@ impl Watermarks {
     ) -> Result<(), ReplicationError> {
         let _guard = self.update_lock.lock().await;
         let current = self.of(partition);
-        let raised = Watermark {
-            fence: current.fence.max(minimum.fence),
-            purged: current.purged.max(minimum.purged),
-        };
+        let raised = Watermark::new(
+            current.fence.max(minimum.fence),
+            current.watermarks().raised_to(minimum.watermarks()),
+        );
         if raised != current {
             self.store(partition, raised).await?;
         }
@@ -313,13 +345,14 @@ impl Guard for Watermarks {
             WritePurpose::Exchange { floor: watermark } => watermark,
             _ => HybridTime::default(),
         };
-        if sender_watermark >= watermark.purged || is_planted(Mutation::IgnoreFloors) {
+        let purged = watermark.watermarks().of(incoming.row.table);
+        if sender_watermark >= purged || is_planted(Mutation::IgnoreFloors) {
             return Ok(Verdict::Take);
         }
-        let old = incoming.stamp.is_some_and(|stamp| stamp.time <= watermark.purged);
+        let old = incoming.stamp.is_some_and(|stamp| stamp.time <= purged);
         match old && !incoming.held {
             true => Ok(Verdict::Outlived),
-            false => Ok(Verdict::TakeAbove(watermark.purged)),
+            false => Ok(Verdict::TakeAbove(purged)),
         }
     }
 }
@@ -330,7 +363,7 @@ mod tests {
 
     use bytes::Bytes;
 
-    use super::{Watermark, Watermarks};
+    use super::{PurgeWatermarks, Watermark, Watermarks};
     use crate::causality::{HybridTime, Stamp};
     use crate::env::{Clock, OsClock, OsEntropy, TokioTasks};
     use crate::replication::replica::error::ReplicationError;
@@ -529,8 +562,26 @@ mod tests {
 
         let watermarks = open(directory.path()).await;
 
-        assert_eq!(watermarks.of(PARTITION), Watermark { fence: at(200), purged: at(100) });
+        assert_eq!(watermarks.of(PARTITION), Watermark::new(at(200), at(100).into()));
         assert_eq!(watermarks.of(Partition(4)), Watermark::default());
+    }
+
+    #[tokio::test]
+    async fn table_that_is_held_back_accepts_old_hints_after_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        {
+            let watermarks = open(directory.path()).await;
+            let raised = PurgeWatermarks { siblings: at(40), ..at(100).into() };
+            watermarks.raise_watermarks(PARTITION, raised).await.unwrap();
+            watermarks.raise_fence(PARTITION, at(200)).await.unwrap();
+        }
+
+        let watermarks = open(directory.path()).await;
+
+        let verdict = |time| judge(&watermarks, WritePurpose::Repair, Some(time), HasRecord::No);
+        assert_eq!(verdict(41).unwrap(), Verdict::TakeAbove(at(40)));
+        assert_eq!(verdict(40).unwrap(), Verdict::Outlived);
+        assert_eq!(watermarks.of(PARTITION).purged, at(100));
     }
 
     #[tokio::test]

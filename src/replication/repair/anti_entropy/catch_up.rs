@@ -68,8 +68,8 @@ impl Repair {
         Ok(has_enough_sources(&assignments, &merged, local) || has_all_available)
     }
 
-    /// Merges one replica's rows and promises. Returns false if that replica does not count toward
-    /// quorums, or if a row needs a Paxos round first.
+    /// Merges one replica's rows, buckets and promises. Returns false if that replica does not
+    /// count toward quorums, or if a row needs a Paxos round first.
     async fn merge_replica(
         &self,
         partition: Partition,
@@ -77,6 +77,13 @@ impl Repair {
     ) -> Result<bool, ReplicationError> {
         let exchange = self.meet(partition, source).await?;
         let counts = exchange.is_some_and(|exchange| exchange.standing == QuorumStatus::Counted);
+        // A bucket change may have reached only a majority of the previous replicas. Without the
+        // new bucket epoch, this node would accept writes that the change has fenced.
+        if let Some(buckets) = self.buckets.get().filter(|_| counts)
+            && !buckets.merge_buckets(source).await
+        {
+            return Ok(false);
+        }
         Ok(counts && self.take_promises(partition, source).await?)
     }
 

@@ -14,6 +14,7 @@ use crate::replication::replica::digest::digest_of;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::message::{HandoffRow, QuorumStatus, ReadDetail, WireRowKey};
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::replication::replica::row_key::RowKey;
 use crate::ring::Partition;
 use crate::types::NodeId;
@@ -43,9 +44,9 @@ struct ExchangeSession<'a> {
     /// The exchange ID, which is unique on this node.
     exchange: HybridTime,
     /// The local purge watermark at the start of the exchange.
-    local_watermark: HybridTime,
+    local_watermark: PurgeWatermarks,
     /// The peer's purge watermark at the start of the exchange.
-    remote_watermark: HybridTime,
+    remote_watermark: PurgeWatermarks,
     report: ExchangeReport,
 }
 
@@ -112,7 +113,7 @@ impl Repair {
             unavailable("the two nodes share no rows in this partition".to_owned())
         })?;
         let exchange = self.context().now();
-        let local_watermark = self.purged(scope.partition);
+        let local_watermark = self.purge_watermarks(scope.partition);
         let partition = scope.partition;
         let trees = self.read_trees(scope).await?;
         let roots = self.roots.of(partition, &trees.sums).into_iter();
@@ -129,7 +130,7 @@ impl Repair {
         else {
             return Err(unexpected(&reply));
         };
-        if self.purged(partition) != local_watermark {
+        if self.purge_watermarks(partition) != local_watermark {
             // The watermark sent to the peer no longer matches the roots that the peer compared.
             return Err(unavailable(
                 "this node purged the partition during the exchange".to_owned(),
@@ -165,6 +166,11 @@ impl Repair {
 }
 
 impl ExchangeSession<'_> {
+    /// Returns the local and the remote purge watermark for the rows of a tree.
+    const fn watermarks_of(&self, tree: TreeId) -> (HybridTime, HybridTime) {
+        (self.local_watermark.of(tree.table), self.remote_watermark.of(tree.table))
+    }
+
     async fn send_request(
         &self,
         operation: RepairOperation,
@@ -298,10 +304,10 @@ impl ExchangeSession<'_> {
         let rows = super::responder::unpack(&self.scope, rows, bytes).map_err(unavailable)?;
         let mut already_purged = Vec::new();
         let mut to_merge = Vec::new();
+        let (local, remote) = self.watermarks_of(tree);
         for handoff_row in rows {
             let timestamp = replica.stamp_of(tree.table, &handoff_row.record)?.time;
-            let purged =
-                timestamp <= self.local_watermark && self.remote_watermark < self.local_watermark;
+            let purged = timestamp <= local && remote < local;
             let contents =
                 replica.fetch(&handoff_row.row, self.scope.partition, ReadDetail::Digest).await?;
             if purged && contents.record.is_none() {
@@ -312,7 +318,7 @@ impl ExchangeSession<'_> {
             to_merge.push(handoff_row);
         }
         let partition = self.scope.partition;
-        let purpose = WritePurpose::Exchange { floor: self.remote_watermark };
+        let purpose = WritePurpose::Exchange { floor: remote };
         let writes = to_merge.iter().map(|handoff_row| {
             let (row, record, inline, n) =
                 (&handoff_row.row, &handoff_row.record, &handoff_row.inline, handoff_row.n);
@@ -391,8 +397,8 @@ impl ExchangeSession<'_> {
             return Ok(None);
         }
         let timestamp = replica.stamp_of(tree.table, &record)?.time;
-        let lower = self.local_watermark < self.remote_watermark;
-        if lower && remote.is_none() && timestamp <= self.remote_watermark {
+        let (local_watermark, remote_watermark) = self.watermarks_of(tree);
+        if local_watermark < remote_watermark && remote.is_none() && timestamp <= remote_watermark {
             // The peer once held this row and has purged it, after all replicas agreed that it was
             // deleted.
             let erased = replica.erase(&row, partition, Some(digest)).await?;
@@ -436,7 +442,10 @@ impl ExchangeSession<'_> {
         let RepairReply::Finished { missing } = reply else { return Err(unexpected(&reply)) };
         self.report.missing_remote = missing;
         let covers_all_rows = repair.shares_all(&self.scope, repair.me(), self.peer);
-        if self.report.complete && self.remote_watermark > self.local_watermark && covers_all_rows {
+        if self.report.complete
+            && self.local_watermark.is_behind(self.remote_watermark)
+            && covers_all_rows
+        {
             self.report.erased += repair.purge(partition, self.remote_watermark).await?;
         }
         self.report.missing_local = repair.missing_rows(partition).await?;

@@ -2,7 +2,7 @@
 //! functions block.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -39,6 +39,8 @@ pub(super) struct Trees {
     pub(super) missing: u64,
     /// The number of tombstones.
     pub(super) tombstones: u64,
+    /// The tables that have at least one tombstone.
+    pub(super) tables_with_tombstones: BTreeSet<TableId>,
 }
 
 /// Converts a wrapping counter to a row count. A negative counter is invalid and is treated as
@@ -68,7 +70,10 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
                     }
                     TreeEntry::RowCounter(RowCounter::Missing) => trees.missing += to_count(amount),
                     TreeEntry::RowCounter(RowCounter::Tombstones) => {
-                        trees.tombstones += to_count(amount)
+                        trees.tombstones += to_count(amount);
+                        trees
+                            .tables_with_tombstones
+                            .extend((to_count(amount) > 0).then_some(table));
                     }
                 }
                 Visit::Next

@@ -8,6 +8,7 @@ use crate::causality::HybridTime;
 use crate::merkle::Root;
 use crate::net::ServiceId;
 use crate::replication::replica::message::{HandoffRow, QuorumStatus};
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::replication::replica::table::TableId;
 use crate::replication::replica::votes::promise_transfer::PromisePage;
 use crate::ring::Partition;
@@ -47,7 +48,7 @@ pub(crate) struct RepairRequest {
     /// The sender's purge watermark. Any older record that the sender still holds has survived its
     /// purge.
     #[serde(rename = "f", default)]
-    pub(crate) watermark: HybridTime,
+    pub(crate) watermark: PurgeWatermarks,
     /// Whether the sender's replica counts toward quorums.
     #[serde(rename = "s", default = "counted")]
     pub(crate) quorum_status: QuorumStatus,
@@ -101,8 +102,8 @@ pub(crate) enum RepairOperation {
     },
     /// Durably raises the fence against client writes, and returns the time of the oldest hint.
     Fence { fence: HybridTime },
-    /// Raises the purge watermark to this time and erases the tombstones at or below it.
-    Purge { purge: HybridTime },
+    /// Raises the purge watermarks and erases the tombstones at or below them.
+    Purge { purge: PurgeWatermarks },
     /// Announces that the sender has restarted, so the partitions shared with it should be repaired
     /// soon.
     #[serde(rename = "Returned")]
@@ -172,7 +173,7 @@ pub(crate) enum RepairReply {
     /// missing on the responder.
     Compared {
         #[serde(rename = "floor")]
-        watermark: HybridTime,
+        watermark: PurgeWatermarks,
         missing: u64,
         differing: Vec<TreeId>,
         #[serde(default = "counted")]

@@ -70,7 +70,7 @@ pub(super) static OLDEST_VERIFICATION: LazyLock<IntGauge> = LazyLock::new(|| {
 pub(super) static PURGE_BLOCKED: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_repair_purge_blocked",
-        "1 if the last attempt to purge tombstones was blocked, for example by a node that is \
-         down, and 0 otherwise.",
+        "1 if this node cannot purge the tombstones of a partition, for example because a replica \
+         or a node that may hold hints is down, and 0 otherwise.",
     )
 });

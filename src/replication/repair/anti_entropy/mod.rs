@@ -44,8 +44,10 @@
 //! - *A peer sends rows of another partition, or invalid data.* They are rejected. Each record is
 //!   validated like a client write.
 
+mod bucket_view;
 mod catch_up;
 mod diff;
+mod fence;
 mod handoff;
 mod initiator;
 mod inventory;
@@ -64,6 +66,7 @@ mod service;
 mod stale_leaves;
 mod verification;
 
+pub(crate) use bucket_view::{BucketView, SloppyBuckets};
 pub use inventory::{Inventory, NodeRepairStatus, PartitionRedundancy, RedundancySummary};
 pub use message::{ExchangeSummary, OperatorCommand, REPAIR_SERVICE};
 pub use service::{Repair, RepairSettings, ReplicationFactorRange};

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::causality::HybridTime;
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::ring::Partition;
 use crate::types::NodeId;
 
@@ -18,7 +19,7 @@ struct ExchangeStart {
     /// The ID that the peer gave the exchange.
     exchange: HybridTime,
     /// The peer's purge watermark.
-    watermark: HybridTime,
+    watermark: PurgeWatermarks,
 }
 
 /// The exchanges that were opened since this node started and have not ended.
@@ -33,7 +34,7 @@ impl OpenExchanges {
         &mut self,
         key: (Partition, NodeId),
         exchange: HybridTime,
-        watermark: HybridTime,
+        watermark: PurgeWatermarks,
     ) {
         let openings = self.openings.entry(key).or_default();
         if openings.len() >= OPEN_EXCHANGES_MAX {
@@ -49,7 +50,7 @@ impl OpenExchanges {
         &mut self,
         key: (Partition, NodeId),
         exchange: HybridTime,
-    ) -> Option<HybridTime> {
+    ) -> Option<PurgeWatermarks> {
         let openings = self.openings.get_mut(&key)?;
         let index = openings.iter().position(|opening| opening.exchange == exchange)?;
         let ended = openings.remove(index)?;
@@ -73,12 +74,12 @@ mod tests {
     fn overlapping_exchanges_keep_their_own_watermarks() {
         let (first, second) = (HybridTime(1), HybridTime(2));
         let mut exchanges = OpenExchanges::default();
-        exchanges.start(KEY, first, HybridTime(10));
-        exchanges.start(KEY, second, HybridTime(20));
+        exchanges.start(KEY, first, HybridTime(10).into());
+        exchanges.start(KEY, second, HybridTime(20).into());
 
-        assert_eq!(exchanges.end(KEY, first), Some(HybridTime(10)));
+        assert_eq!(exchanges.end(KEY, first), Some(HybridTime(10).into()));
         assert_eq!(exchanges.end(KEY, first), None, "the exchange has already ended");
-        assert_eq!(exchanges.end(KEY, second), Some(HybridTime(20)));
+        assert_eq!(exchanges.end(KEY, second), Some(HybridTime(20).into()));
         assert!(exchanges.openings.is_empty());
     }
 
@@ -86,11 +87,11 @@ mod tests {
     fn aborted_exchanges_are_evicted() {
         let mut exchanges = OpenExchanges::default();
         for exchange in 0..100 {
-            exchanges.start(KEY, HybridTime(exchange), HybridTime(7));
+            exchanges.start(KEY, HybridTime(exchange), HybridTime(7).into());
         }
 
         assert_eq!(exchanges.openings[&KEY].len(), OPEN_EXCHANGES_MAX);
         assert_eq!(exchanges.end(KEY, HybridTime(0)), None);
-        assert_eq!(exchanges.end(KEY, HybridTime(99)), Some(HybridTime(7)));
+        assert_eq!(exchanges.end(KEY, HybridTime(99)), Some(HybridTime(7).into()));
     }
 }

@@ -14,6 +14,7 @@ use crate::env::probe;
 use crate::reconfiguration::{PurgeAgreement, ReplicaAssignments, may_purge_tombstones};
 use crate::replication::replica::digest::digest_of;
 use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
 use crate::types::NodeId;
@@ -25,7 +26,7 @@ impl PartitionScope {
     /// Returns whether a repair round may purge tombstones after every pair of the replicas in
     /// `in_sync` has completed an exchange.
     ///
-    /// The caller must have raised the fence on all members first. A replica that does not count
+    /// The caller must have raised the fence on all replicas first. A replica that does not count
     /// toward quorums rejects the fence, and every exchange checks the epoch.
     pub(super) fn may_purge(&self, replication_factor: usize, in_sync: &[NodeId]) -> bool {
         let assignments = ReplicaAssignments::of(&self.layout, self.partition, replication_factor);
@@ -35,22 +36,28 @@ impl PartitionScope {
 }
 
 impl Repair {
-    /// Raises the purge watermark durably to `watermark`, and then erases the local tombstones at
-    /// or below it. This is safe only if every pair of replicas has completed an exchange since all
-    /// of them raised their fences to `watermark`.
+    /// Raises the purge watermarks durably, and then erases the local tombstones at or below them.
+    /// This is safe only if every pair of replicas has completed an exchange since the
+    /// [fence step](super::fence) chose these watermarks.
     pub(super) async fn purge(
         &self,
         partition: Partition,
-        watermark: HybridTime,
+        watermarks: PurgeWatermarks,
     ) -> Result<u64, ReplicationError> {
-        self.local_status().floors.raise_purged(partition, watermark).await?;
+        let before = self.purge_watermarks(partition);
+        self.local_status().floors.raise_watermarks(partition, watermarks).await?;
         probe::crash_point("purge watermark raised, nothing erased yet");
         let mut erased = 0;
         for table in TableId::SHARDED {
-            erased += self.purge_table(partition, table, watermark).await?;
+            let watermark = watermarks.of(table);
+            // A table can be held back for days, and scanning it in each round would find nothing.
+            let is_held_back = watermark < watermarks.records && watermark <= before.of(table);
+            if !is_held_back {
+                erased += self.purge_table(partition, table, watermark).await?;
+            }
         }
         let replica = self.coordinator.replica();
-        if replica.purge_idle_promises(partition, watermark).await? > 0 {
+        if replica.purge_idle_promises(partition, watermarks.records).await? > 0 {
             probe::sometimes("promises of keys without a record were purged");
         }
         if erased > 0 {

@@ -13,6 +13,7 @@ use crate::net::{HandlerError, Message};
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::hooks::{RowWrite, WritePurpose};
 use crate::replication::replica::message::{HandoffRow, QuorumStatus, ReadDetail, WireRowKey};
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::replication::replica::replica_set::ReplicaSet;
 use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::table::TableId;
@@ -62,7 +63,7 @@ pub(super) fn unpack(
 #[derive(Clone, Copy)]
 struct Sender {
     node: NodeId,
-    watermark: HybridTime,
+    watermark: PurgeWatermarks,
     quorum_status: QuorumStatus,
 }
 
@@ -206,7 +207,7 @@ impl Repair {
                 // If this node has restarted since it raised the fence, the exchanges may have
                 // compared a different disk.
                 let fenced = self.fenced.lock().get(&scope.partition).copied();
-                if fenced < Some(purge) && !is_planted(Mutation::PurgeUnseen) {
+                if fenced < Some(purge.records) && !is_planted(Mutation::PurgeUnseen) {
                     let reason = "this node has restarted since the repair round raised its fence"
                         .to_owned();
                     return without_attachment(RepairReply::Refused { reason });
@@ -249,7 +250,7 @@ impl Repair {
         };
         let partition = scope.partition;
         let trees = self.read_trees(scope).await?;
-        let local_watermark = self.purged(partition);
+        let local_watermark = self.purge_watermarks(partition);
         let local_roots = self.roots.of(partition, &trees.sums);
         let differing = differing_trees(&local_roots, roots, min_factor);
         if differing.is_empty() && local_watermark == watermark {
@@ -338,7 +339,7 @@ impl Repair {
     async fn merge_pushed(
         &self,
         scope: &PartitionScope,
-        watermark: HybridTime,
+        watermark: PurgeWatermarks,
         rows: Vec<HandoffRow>,
         bytes: Bytes,
     ) -> ResponseResult {
@@ -347,10 +348,11 @@ impl Repair {
             Err(reason) => return without_attachment(RepairReply::Refused { reason }),
         };
         let replica = self.coordinator.replica();
-        let (partition, purpose) = (scope.partition, WritePurpose::Exchange { floor: watermark });
+        let partition = scope.partition;
         let writes = rows.iter().map(|received| {
             let (row, record, inline, n) =
                 (&received.row, &received.record, &received.inline, received.n);
+            let purpose = WritePurpose::Exchange { floor: watermark.of(row.table) };
             replica.write(RowWrite { row, partition, n, purpose, record, inline, epoch: None })
         });
         // Write the rows concurrently, so that they share one sync.
@@ -368,7 +370,7 @@ impl Repair {
     async fn erase_purged(
         &self,
         scope: &PartitionScope,
-        watermark: HybridTime,
+        watermark: PurgeWatermarks,
         tree: TreeId,
         keys: Vec<(Bytes, [u8; 16])>,
     ) -> ResponseResult {
@@ -378,7 +380,7 @@ impl Repair {
             let Some(row) = RowKey::parse(tree.table, &key) else { continue };
             let contents = replica.fetch(&row, partition, ReadDetail::Record).await?;
             let Some(record) = contents.record else { continue };
-            if replica.stamp_of(tree.table, &record)?.time <= watermark {
+            if replica.stamp_of(tree.table, &record)?.time <= watermark.of(tree.table) {
                 erased += u64::from(replica.erase(&row, partition, Some(digest)).await?);
             }
         }
@@ -402,7 +404,7 @@ impl Repair {
         let planted_watermark = is_planted(Mutation::PurgeUnseen).then_some(current_watermark);
         if let (Completion::Yes, Some(watermark)) =
             (complete, start_watermark.or(planted_watermark))
-            && watermark > self.purged(partition)
+            && self.purge_watermarks(partition).is_behind(watermark)
             && self.shares_all(scope, self.me(), peer)
         {
             self.purge(partition, watermark).await?;

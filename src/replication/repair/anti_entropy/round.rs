@@ -11,6 +11,7 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::node_context::CLOCK_DRIFT_MAX;
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::ring::{Partition, Reassignment};
 use crate::types::NodeId;
 
@@ -18,7 +19,7 @@ use super::local;
 use super::message::{ExchangeReport, RepairOperation, RepairReply};
 use super::metrics;
 use super::priority::RoundOutcome;
-use super::service::{PartitionScope, Repair, unavailable, unexpected};
+use super::service::{PartitionScope, Repair, unexpected};
 use super::verification::{Verification, all_pairs_exchanged, in_sync_replicas};
 
 /// The timeout for an exchange between two other replicas. After the timeout, the round continues
@@ -91,9 +92,9 @@ impl Repair {
         let live: Vec<NodeId> =
             replicas.iter().copied().filter(|replica| self.is_up(*replica)).collect();
         let by_age = is_planted(Mutation::PurgeByAge);
-        let fence = match by_age {
-            true => self.purge_fence_if_due(partition).await?,
-            false => self.sync_and_fence(&scope, &live, replicas.len()).await?,
+        let watermarks = match by_age {
+            true => self.purge_fence_if_due(partition).await?.map(PurgeWatermarks::from),
+            false => self.sync_and_fence(&scope, &live, &replicas).await?,
         };
         probe::crash_point("fence raised, partition not verified yet");
         // All writes admitted below the fences are durable, and every exchange starts after this
@@ -116,8 +117,8 @@ impl Repair {
         // lost, and orphaned extents are freed only when the watermark rises.
         let may_purge = all_pairs_exchanged(&live, &exchanges.complete)
             && scope.may_purge(replicas.len(), &live);
-        if let (true, Some(fence)) = (may_purge || by_age, fence) {
-            self.purge_all(&scope, &replicas, fence).await;
+        if let (true, Some(watermarks)) = (may_purge || by_age, watermarks) {
+            self.purge_all(&scope, &replicas, watermarks).await;
         }
         let outcome = if agreed && !exchanges.failed {
             RoundOutcome::Verified
@@ -141,16 +142,16 @@ impl Repair {
         &self,
         scope: &PartitionScope,
         live: &[NodeId],
-        replicas: usize,
-    ) -> Result<Option<HybridTime>, ReplicationError> {
-        if live.len() == replicas && self.purge_fence_if_due(scope.partition).await?.is_some() {
+        replicas: &[NodeId],
+    ) -> Result<Option<PurgeWatermarks>, ReplicationError> {
+        if live == replicas && self.purge_fence_if_due(scope.partition).await?.is_some() {
             let exchanges = self.exchange_pairs(scope, live).await?;
             if !all_pairs_exchanged(live, &exchanges.complete) {
                 probe::sometimes("diverged replicas delay the fence");
                 return Ok(None);
             }
         }
-        Ok(self.fence_all(scope).await)
+        Ok(self.raise_fences(scope, replicas).await)
     }
 
     async fn exchange_pairs(
@@ -219,99 +220,10 @@ impl Repair {
         stored
     }
 
-    /// Raises the local fence. Returns the start time of the oldest hinted write in the partition.
-    pub(super) async fn fence(
-        &self,
-        partition: Partition,
-        fence: HybridTime,
-    ) -> Result<Option<HybridTime>, ReplicationError> {
-        self.local_status().floors.raise_fence(partition, fence).await?;
-        self.hints.oldest(partition).await
-    }
-
-    /// Raises the fence on every member, which is the first step of a purge. Returns `None` if
-    /// there is nothing to purge, if a member is down, or if a member has a hint older than the
-    /// fence.
-    async fn fence_all(&self, scope: &PartitionScope) -> Option<HybridTime> {
-        match self.try_fence_all(scope).await {
-            Ok(fence) => {
-                if fence.is_some() {
-                    metrics::PURGE_BLOCKED.set(0);
-                    *self.purge_blocked.lock() = None;
-                }
-                fence
-            }
-            Err(error) => {
-                metrics::PURGE_BLOCKED.set(1);
-                *self.purge_blocked.lock() = Some(error.to_string());
-                None
-            }
-        }
-    }
-
-    async fn try_fence_all(
-        &self,
-        scope: &PartitionScope,
-    ) -> Result<Option<HybridTime>, ReplicationError> {
-        let Some(fence) = self.purge_fence_if_due(scope.partition).await? else { return Ok(None) };
-        if self.coordinator.is_rebuilding(scope.partition) {
-            return Err(unavailable("this node is being rebuilt".to_owned()));
-        }
-        let members = scope.layout.members().iter().map(|member| member.node);
-        let members: Vec<NodeId> = members.collect();
-        if let Some(down) = members.iter().find(|member| !self.is_up(**member)) {
-            return Err(unavailable(format!(
-                "node {} is down",
-                self.coordinator.peers().name_of(*down)
-            )));
-        }
-        let margin = u64::try_from(CLOCK_DRIFT_MAX.as_millis()).unwrap_or(u64::MAX);
-        let safe = HybridTime::from_millis(fence.millis().saturating_add(margin));
-        // Fence the member with the slowest clock first and this node last. If some clocks are
-        // ahead, the first member rejects the fence. No member then ends up with a fence in the
-        // future, which would make it reject all writes.
-        let me = self.me();
-        let (mut others, own): (Vec<NodeId>, Vec<NodeId>) =
-            members.into_iter().partition(|member| *member != me);
-        others.sort_by_key(|member| self.context().peer_clock_lead(*member));
-        let rest = others.split_off(others.len().min(1));
-        for group in [others, rest, own] {
-            let fencing = group.iter().map(|member| self.fence_at(scope, *member, fence));
-            let fenced = futures_util::future::join_all(fencing).await;
-            for (member, oldest) in group.iter().zip(fenced) {
-                let named = |reason: String| {
-                    let name = self.coordinator.peers().name_of(*member);
-                    unavailable(format!("cannot fence node {name}: {reason}"))
-                };
-                let oldest = oldest.map_err(|error| named(error.to_string()))?;
-                if oldest.is_some_and(|oldest| oldest <= safe) {
-                    let reason = "it still holds an older hint for a replica that was down";
-                    return Err(named(reason.to_owned()));
-                }
-            }
-        }
-        Ok(Some(fence))
-    }
-
-    async fn fence_at(
-        &self,
-        scope: &PartitionScope,
-        member: NodeId,
-        fence: HybridTime,
-    ) -> Result<Option<HybridTime>, ReplicationError> {
-        if member == self.me() {
-            return self.fence(scope.partition, fence).await;
-        }
-        match self.call(scope, member, RepairOperation::Fence { fence }, Bytes::new()).await? {
-            (RepairReply::Fenced { oldest }, _) => Ok(oldest),
-            (other, _) => Err(unexpected(&other)),
-        }
-    }
-
     /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
     /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it to
     /// rise before they can be freed.
-    async fn purge_fence_if_due(
+    pub(super) async fn purge_fence_if_due(
         &self,
         partition: Partition,
     ) -> Result<Option<HybridTime>, ReplicationError> {
@@ -337,12 +249,22 @@ impl Repair {
 
     /// Makes every replica raise its watermark and erase the tombstones below it, which is the last
     /// step of a purge. A replica that fails adopts the watermark in its next exchange.
-    async fn purge_all(&self, scope: &PartitionScope, replicas: &[NodeId], watermark: HybridTime) {
+    async fn purge_all(
+        &self,
+        scope: &PartitionScope,
+        replicas: &[NodeId],
+        watermarks: PurgeWatermarks,
+    ) {
         let purging = replicas.iter().map(|replica| async move {
             if *replica == self.me() {
-                return self.purge(scope.partition, watermark).await.map(drop);
+                // The other replicas make the same check when they receive the request.
+                let is_reassigned = self.scope(scope.partition)?.epoch() != scope.epoch();
+                if is_reassigned && !is_planted(Mutation::PurgeAfterReassignment) {
+                    return Err(ReplicationError::Moved);
+                }
+                return self.purge(scope.partition, watermarks).await.map(drop);
             }
-            self.call(scope, *replica, RepairOperation::Purge { purge: watermark }, Bytes::new())
+            self.call(scope, *replica, RepairOperation::Purge { purge: watermarks }, Bytes::new())
                 .await
                 .map(drop)
         });

@@ -1,8 +1,8 @@
 //! The anti-entropy service of a node: its settings, its shared state, and its requests to peers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use crate::replication::replica::error::{Outcome as RequestOutcome, ReplicationE
 use crate::replication::replica::key_intervals::KeyIntervals;
 use crate::replication::replica::message::QuorumStatus;
 use crate::replication::replica::node_context::NodeContext;
+use crate::replication::replica::purge_watermarks::PurgeWatermarks;
 use crate::replication::replica::replica_set::ReplicaSet;
 use crate::replication::replica::status::LocalStatus;
 use crate::replication::replica::table::TableId;
@@ -28,6 +29,8 @@ use crate::ring::{Epoch, Layout, Partition};
 use crate::store::{Batch, Family, Rows};
 use crate::types::NodeId;
 
+use super::bucket_view::BucketView;
+use super::fence::FenceState;
 use super::inventory::NodeRepairStatus;
 use super::message::{REPAIR_SERVICE, RepairOperation, RepairReply, RepairRequest};
 use super::metrics;
@@ -111,7 +114,9 @@ pub struct Repair {
     /// The time at which this node started.
     started_at: HybridTime,
     pub(super) requested_at: Mutex<Option<HybridTime>>,
-    pub(super) purge_blocked: Mutex<Option<String>>,
+    pub(super) fence_state: Mutex<FenceState>,
+    /// The registry, which is connected after this service is opened.
+    pub(super) buckets: OnceLock<Box<dyn BucketView>>,
     /// Returns the replication factors in use.
     replication_factors: Box<dyn Fn() -> ReplicationFactorRange + Send + Sync>,
     /// The quorum status of each peer at the last complete exchange of a partition.
@@ -154,7 +159,7 @@ pub(super) struct OutgoingRequest {
     pub(super) call: RepairOperation,
     pub(super) attachment: Bytes,
     /// The partition's purge watermark at the time when the attached rows were read.
-    pub(super) watermark: HybridTime,
+    pub(super) watermark: PurgeWatermarks,
     /// The response timeout.
     pub(super) timeout: Duration,
 }
@@ -189,7 +194,8 @@ impl Repair {
             leaf_lock: tokio::sync::Mutex::new(()),
             counters: RepairCounters::default(),
             requested_at: Mutex::new(None),
-            purge_blocked: Mutex::new(None),
+            fence_state: Mutex::default(),
+            buckets: OnceLock::new(),
             replication_factors,
             exchanged: Mutex::default(),
             open_exchanges: Mutex::default(),
@@ -208,7 +214,12 @@ impl Repair {
         self.coordinator.replica().standings()
     }
 
-    /// Returns the local purge watermark of a partition.
+    /// Returns the local purge watermarks of all tables of a partition.
+    pub(super) fn purge_watermarks(&self, partition: Partition) -> PurgeWatermarks {
+        self.local_status().floors.of(partition).watermarks()
+    }
+
+    /// Returns the local purge watermark of a partition's object records.
     #[must_use]
     pub fn purged(&self, partition: Partition) -> HybridTime {
         self.local_status().of(partition).ground.purged
@@ -320,7 +331,7 @@ impl Repair {
         attachment: Bytes,
         timeout: Duration,
     ) -> Result<(RepairReply, Bytes), ReplicationError> {
-        let watermark = self.purged(scope.partition);
+        let watermark = self.purge_watermarks(scope.partition);
         self.call_with_watermark(
             scope,
             peer,
@@ -403,7 +414,7 @@ impl Repair {
             tombstones_purged: read(&self.counters.purged),
             leaves_corrected: read(&self.counters.corrected),
             bytes_sent: read(&self.counters.sent),
-            purge_blocked: self.purge_blocked.lock().clone(),
+            purge_blocked: self.fence_state.lock().blocked(self.context().clock.monotonic()),
         }
     }
 

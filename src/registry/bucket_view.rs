@@ -1,0 +1,61 @@
+//! The registry's responses to anti-entropy: where sloppy buckets are stored, and the transfer of
+//! bucket epochs to a joining replica.
+
+use async_trait::async_trait;
+
+use crate::causality::HybridTime;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::replication::{BucketView, SloppyBuckets, TableId};
+use crate::ring::{Layout, Partition};
+use crate::types::NodeId;
+
+use super::rows::{BucketRow, BucketState};
+use super::service::Registry;
+use super::shards::partitions_of_bucket;
+
+impl Registry {
+    /// Returns whether the cache has every bucket change that was committed before `time`.
+    async fn knows_buckets_until(&self, time: HybridTime) -> bool {
+        // A voter may have passed on a committed change as a value that it had only accepted.
+        self.freshness.is_fresh_as_of(time)
+            && self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty())
+    }
+}
+
+#[async_trait]
+impl BucketView for Registry {
+    async fn sloppy_buckets(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        known_until: HybridTime,
+    ) -> SloppyBuckets {
+        if !self.knows_buckets_until(known_until).await
+            && !is_planted(Mutation::PurgeWithStaleBuckets)
+        {
+            return SloppyBuckets::InPartition;
+        }
+        // Replicas discard the hints of a deleted bucket.
+        let may_have_hints =
+            |row: &BucketRow| row.state != BucketState::Deleted && row.may_be_under_replicated();
+        let names = self.cache.bucket_names_where(may_have_hints);
+        if names.is_empty() || is_planted(Mutation::PurgePastObjectHints) {
+            return SloppyBuckets::None;
+        }
+        let mut buckets = names.iter().filter_map(|name| self.cache.bucket(name.as_str()));
+        match buckets.any(|bucket| partitions_of_bucket(layout, &bucket).contains(&partition)) {
+            true => SloppyBuckets::InPartition,
+            false => SloppyBuckets::Elsewhere,
+        }
+    }
+
+    async fn merge_buckets(&self, peer: NodeId) -> bool {
+        if is_planted(Mutation::JoinWithoutBuckets) {
+            return true;
+        }
+        self.exchange(peer, TableId::Buckets).await.unwrap_or_else(|error| {
+            tracing::debug!(%peer, %error, "failed to merge the buckets of a previous replica");
+            false
+        })
+    }
+}

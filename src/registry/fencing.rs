@@ -1,0 +1,127 @@
+//! The rule that lets a bucket change fence earlier writes while many members are down.
+//!
+//! The change must reach a majority of the replicas of each of the bucket's partitions, because
+//! every write needs one of them. It must also reach a majority of the metadata voters, because the
+//! members that missed the change find out by synchronizing with the voters. The rule does not
+//! apply to a sloppy bucket, whose writes need no replica.
+//!
+//! # Failure handling
+//! - *A partition is being reassigned.* The previous replicas may still acknowledge a write, so the
+//!   change needs a majority of them too.
+//! - *A replica joins after the change.* It merges the buckets of the previous replicas together
+//!   with their rows. Those replicas intersect every majority, so the joining replica has the
+//!   change before it counts, and the members that have the change remain a majority.
+//! - *The coordinator's layout is outdated.* A replica may then have joined before its sources had
+//!   the change. Each member therefore reports its layout version after it has stored the change,
+//!   and counts only if the coordinator's layout is at least as new.
+//! - *A member runs a release that does not follow these rules.* The change then needs nearly all
+//!   members, so that it has a majority of any possible replica set.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::consensus::majority;
+use crate::env::deadline_in;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::membership::facts::SCALING_REVISION;
+use crate::reconfiguration::ReplicaAssignments;
+use crate::replication::ReplicaSet;
+use crate::ring::{Layout, LayoutVersion};
+use crate::types::NodeId;
+
+use super::buckets::CHANGE_POLL_INTERVAL;
+use super::changes::{RegistryReply, RegistryRequest, call_peer};
+use super::error::RegistryError;
+use super::rows::BucketRow;
+use super::service::Registry;
+use super::shards::partitions_of_bucket;
+
+/// Maximum time that the coordinator waits for a newer layout that a member has reported.
+const LAYOUT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Describes a group of nodes in which `reached` has no majority, or returns `None` if `reached` is
+/// enough to fence the writes to `bucket`.
+fn missing_majority(
+    layout: &Layout,
+    bucket: &BucketRow,
+    reached: &BTreeSet<NodeId>,
+) -> Option<String> {
+    let lacks_majority = |nodes: &[NodeId]| {
+        let count = nodes.iter().filter(|node| reached.contains(node)).count();
+        !nodes.is_empty() && count < majority(nodes.len())
+    };
+    let voters = layout.deciders();
+    let previous_voters: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
+    if lacks_majority(&voters.nodes) || lacks_majority(&previous_voters) {
+        return Some("a majority of the metadata voters".to_owned());
+    }
+    let n = usize::from(bucket.n);
+    let partition = partitions_of_bucket(layout, &bucket.record()).into_iter().find(|partition| {
+        let before = ReplicaAssignments::of(layout, *partition, n).before;
+        let previous: Vec<NodeId> = before.iter().map(|assignment| assignment.node).collect();
+        lacks_majority(ReplicaSet::of(layout, *partition).owners(n))
+            || (lacks_majority(&previous) && !is_planted(Mutation::FenceNewReplicasOnly))
+    });
+    let partition = partition.filter(|_| !is_planted(Mutation::FenceVotersOnly))?;
+    Some(format!("a majority of the replicas of partition {}", partition.as_u32()))
+}
+
+impl Registry {
+    /// Describes the members that a change to `bucket` needs in addition to `reached`, or returns
+    /// `None` if it needs no others.
+    pub(super) fn fence_shortfall(
+        &self,
+        layout: &Layout,
+        bucket: &BucketRow,
+        reached: &BTreeSet<NodeId>,
+    ) -> Result<Option<String>, RegistryError> {
+        Ok(match self.coordinator.member_below(SCALING_REVISION)? {
+            Some(name) => Some(format!("nearly all members until node {name} is upgraded")),
+            None => missing_majority(layout, bucket, reached),
+        })
+    }
+
+    /// Works like [`Registry::fence_shortfall`] for the members that have stored the change, but
+    /// uses a layout that is at least as new as theirs.
+    pub(super) async fn confirmed_fence_shortfall(
+        &self,
+        bucket: &BucketRow,
+        reached: &BTreeSet<NodeId>,
+    ) -> Result<Option<String>, RegistryError> {
+        let shortfall = self.fence_shortfall(&*self.coordinator.layout()?, bucket, reached)?;
+        if shortfall.is_some() || is_planted(Mutation::FenceWithStaleLayout) {
+            return Ok(shortfall);
+        }
+        let versions = join_all(reached.iter().map(|node| self.layout_version_of(*node))).await;
+        let versions: BTreeMap<NodeId, LayoutVersion> = versions.into_iter().flatten().collect();
+        let clock = &self.coordinator.site().clock;
+        let deadline = deadline_in(&**clock, LAYOUT_TIMEOUT);
+        loop {
+            // Members push each new layout to their peers, so a newer layout arrives by itself.
+            let layout = self.coordinator.layout()?;
+            let not_ahead = versions.iter().filter(|(_, version)| **version <= layout.version());
+            let counted: BTreeSet<NodeId> = not_ahead.map(|(node, _)| *node).collect();
+            let shortfall = self.fence_shortfall(&layout, bucket, &counted)?;
+            if shortfall.is_none() || counted.len() == versions.len() {
+                return Ok(shortfall);
+            }
+            if clock.monotonic() >= deadline {
+                return Ok(Some("a newer layout, which has not reached this node yet".to_owned()));
+            }
+            clock.sleep(CHANGE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns `node` with its layout version, or `None` if it does not respond.
+    async fn layout_version_of(&self, node: NodeId) -> Option<(NodeId, LayoutVersion)> {
+        if node == self.coordinator.site().node {
+            return Some((node, self.coordinator.layout().ok()?.version()));
+        }
+        match call_peer(&self.coordinator, node, &RegistryRequest::LayoutVersion).await {
+            Ok(RegistryReply::LayoutVersion { version }) => Some((node, version)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The purge watermarks of one partition, one for each group of tables.
+//!
+//! The groups differ in whether a fallback node can hold hints for them. A member that is down
+//! holds back only the groups for which it may hold hints, so their watermarks can lag behind.
+
+use serde::{Deserialize, Serialize};
+
+use crate::causality::HybridTime;
+
+use super::table::TableId;
+
+/// The purge watermarks of a partition. `records` is never lower than the other two.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Encoding", into = "Encoding")]
+pub(crate) struct PurgeWatermarks {
+    /// The watermark of objects, object versions, uploads and single-value keys.
+    pub(in crate::replication) records: HybridTime,
+    /// The watermark of extent rows.
+    pub(in crate::replication) extents: HybridTime,
+    /// The watermark of keys with siblings.
+    pub(in crate::replication) siblings: HybridTime,
+}
+
+/// The wire format. Equal watermarks are encoded as one time, which earlier releases understand.
+/// Those releases reject the other form, so they never apply a watermark to the wrong table.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Encoding {
+    Equal(HybridTime),
+    Separate { r: HybridTime, e: HybridTime, s: HybridTime },
+}
+
+impl From<Encoding> for PurgeWatermarks {
+    fn from(encoding: Encoding) -> Self {
+        match encoding {
+            Encoding::Equal(time) => time.into(),
+            Encoding::Separate { r, e, s } => {
+                Self { records: r, extents: e.min(r), siblings: s.min(r) }
+            }
+        }
+    }
+}
+
+impl From<PurgeWatermarks> for Encoding {
+    fn from(watermarks: PurgeWatermarks) -> Self {
+        let PurgeWatermarks { records, extents, siblings } = watermarks;
+        match watermarks.are_equal() {
+            true => Self::Equal(records),
+            false => Self::Separate { r: records, e: extents, s: siblings },
+        }
+    }
+}
+
+impl From<HybridTime> for PurgeWatermarks {
+    fn from(time: HybridTime) -> Self {
+        Self { records: time, extents: time, siblings: time }
+    }
+}
+
+impl PurgeWatermarks {
+    /// Returns the watermark that applies to the rows of `table`.
+    pub(in crate::replication) const fn of(self, table: TableId) -> HybridTime {
+        match table {
+            TableId::Kv => self.siblings,
+            TableId::Extents => self.extents,
+            TableId::Objects
+            | TableId::Uploads
+            | TableId::Versions
+            | TableId::Registers
+            | TableId::Buckets
+            | TableId::Credentials
+            | TableId::Layouts => self.records,
+        }
+    }
+
+    /// Returns the higher watermark of each group.
+    pub(in crate::replication) fn raised_to(self, other: Self) -> Self {
+        Self {
+            records: self.records.max(other.records),
+            extents: self.extents.max(other.extents),
+            siblings: self.siblings.max(other.siblings),
+        }
+    }
+
+    /// Returns whether the watermark of any group is lower than that in `other`.
+    pub(in crate::replication) fn is_behind(self, other: Self) -> bool {
+        self.raised_to(other) != self
+    }
+
+    /// Returns whether all groups have the same watermark.
+    pub(super) fn are_equal(self) -> bool {
+        self == self.records.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HybridTime, PurgeWatermarks};
+    use crate::codec::{decode_message, encode_message};
+
+    const SEPARATE: PurgeWatermarks =
+        PurgeWatermarks { records: HybridTime(9), extents: HybridTime(7), siblings: HybridTime(2) };
+
+    #[test]
+    fn equal_watermarks_have_the_encoding_of_earlier_releases() {
+        let time = HybridTime(1 << 56);
+        let encoded = encode_message(&time).unwrap();
+
+        assert_eq!(encode_message(&PurgeWatermarks::from(time)).unwrap(), encoded);
+        assert_eq!(decode_message::<PurgeWatermarks>(&encoded).unwrap(), time.into());
+    }
+
+    #[test]
+    fn earlier_releases_reject_separate_watermarks() {
+        let encoded = encode_message(&SEPARATE).unwrap();
+
+        assert_eq!(decode_message::<PurgeWatermarks>(&encoded).unwrap(), SEPARATE);
+        assert!(decode_message::<HybridTime>(&encoded).is_err());
+    }
+
+    #[test]
+    fn two_replicas_can_each_be_behind_the_other() {
+        let equal = PurgeWatermarks::from(HybridTime(5));
+        let both = SEPARATE.raised_to(equal);
+
+        assert!(SEPARATE.is_behind(equal) && equal.is_behind(SEPARATE));
+        assert_eq!(both, PurgeWatermarks { siblings: HybridTime(5), ..SEPARATE });
+        assert!(!both.is_behind(equal) && !both.is_behind(SEPARATE));
+    }
+}
