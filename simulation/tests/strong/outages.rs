@@ -391,3 +391,14 @@ fn members_that_missed_a_change_together_store_no_write() {
         assert_eq!(harness.row_counts(Family::Objects), [0; 3]);
     });
 }
+
+#[test]
+fn failed_write_counts_the_replica_that_responded() {
+    with_members(3, Level::Strong, |harness| async move {
+        harness.take_down(&[2, 3]).await;
+
+        let failed = harness.put(1, "k", "text", WriteCondition::Always).await.unwrap_err();
+
+        assert!(failed.to_string().contains("1 of 2 required replicas responded"), "{failed}");
+    });
+}

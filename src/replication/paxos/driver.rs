@@ -89,6 +89,8 @@ pub(super) struct ProposerDriver {
     /// effect, but that value belongs to another operation and must not be returned to this client.
     pub(super) own_record: Option<Bytes>,
     pub(super) accepted: BTreeSet<NodeId>,
+    /// The replicas whose latest response was a promise or an acceptance.
+    pub(super) voting: BTreeSet<NodeId>,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
     /// full disk. A bucket change takes precedence over other reasons.
     pub(super) objection: Option<(NodeId, Objection)>,
@@ -194,6 +196,7 @@ impl ProposerDriver {
         self.responses = FuturesUnordered::new();
         self.request_number += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
+        self.voting.clear();
         Ok(Some(self.proposer.go_on(Arc::new(voter_config))))
     }
 
@@ -361,6 +364,7 @@ impl ProposerDriver {
     fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
         let VoteResponse { from, request, result: reply } = response;
         let is_current = request == self.request_number;
+        self.voting.remove(&from);
         match reply {
             VoteResult::Answer(answer, objection) => {
                 let answer = *answer;
@@ -373,6 +377,7 @@ impl ProposerDriver {
                     }
                     AcceptorResponse::Promised { .. } | AcceptorResponse::Accepted { .. } => {
                         self.coordinator.paxos_state.record_vote(from);
+                        self.voting.insert(from);
                     }
                     _ => {}
                 }
@@ -497,8 +502,10 @@ impl ProposerDriver {
         } else {
             self.reasons.render(&self.coordinator.peers.names())
         };
+        // An operation that lacks a majority of promises never asks a replica to accept.
+        let lacks_voters = self.voting.len() < self.plan.writes();
         ReplicationError::Unavailable {
-            answered: self.accepted.len(),
+            answered: if lacks_voters { self.voting.len() } else { self.accepted.len() },
             needed: self.plan.writes(),
             outcome,
             reason: format!("partition {}: {reasons}", self.plan.partition.as_u32()),

@@ -94,6 +94,7 @@ impl Coordinator {
             sent: None,
             own_record: None,
             accepted: BTreeSet::new(),
+            voting: BTreeSet::new(),
             objection: None,
             objectors: BTreeSet::new(),
             objections: ReplicaFailures::default(),
