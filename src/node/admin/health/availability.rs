@@ -93,6 +93,8 @@ pub(in crate::node) struct QuorumAvailability {
     pub(in crate::node) without_paxos_majority: PartitionShortfall,
     /// Number of partitions with a replica that is down, whether or not they still have a quorum.
     under_replicated: usize,
+    /// Highest number of replicas that are down in one partition.
+    replicas_down_max: usize,
 }
 
 /// The quorums that the buckets need.
@@ -154,9 +156,10 @@ pub(in crate::node) fn availability(
         } else if let Some(range) = requirements.ranges.get(&partition) {
             availability.evaluate(partition, &nodes, &range.requirements());
         }
-        let is_degraded =
-            replica_set.owners(largest_factor).iter().any(|it| of_member(it) == NodeAbility::Down);
-        availability.under_replicated += usize::from(is_degraded);
+        let replicas = replica_set.owners(largest_factor).iter();
+        let down = replicas.filter(|it| of_member(it) == NodeAbility::Down).count();
+        availability.under_replicated += usize::from(down > 0);
+        availability.replicas_down_max = availability.replicas_down_max.max(down);
     }
     availability
 }
@@ -298,11 +301,17 @@ impl QuorumAvailability {
             findings.push(HealthCode::NoStrongQuorum.finding(summary, next));
         }
         if self.under_replicated > 0 {
-            let summary = format!(
-                "a replica is down in {}; it will receive the writes that it missed when it \
-                 returns",
-                counted(self.under_replicated as u64, "partition")
-            );
+            let partitions = counted(self.under_replicated as u64, "partition");
+            let summary = match self.replicas_down_max {
+                0 | 1 => format!(
+                    "a replica is down in {partitions}; it will receive the writes that it missed \
+                     when it returns"
+                ),
+                most => format!(
+                    "up to {most} replicas are down in each of {partitions}; they will receive \
+                     the writes that they missed when they return"
+                ),
+            };
             let next = "start the nodes that are down";
             findings.push(HealthCode::UnderReplicated.finding(summary, next));
         }
@@ -424,6 +433,18 @@ mod tests {
         assert_eq!(majority_factors(&[bucket(2, Level::Strong), bucket(3, Level::Quorum)]), [2, 3]);
         assert_eq!(majority_factors(&[bucket(5, Level::Strict), bucket(1, Level::All)]), [1, 5]);
         assert_eq!(majority_factors(&[(2, Level::Quorum, KvMode::Strong)]), [2]);
+    }
+
+    #[test]
+    fn finding_states_how_many_replicas_are_down() {
+        let summary = |down: &[u8]| {
+            let availability = with_nodes_down(down, &[3]);
+            let named = availability.named(&|id| id.short());
+            availability.findings(&named).pop().unwrap().summary
+        };
+
+        assert!(summary(&[1]).starts_with("a replica is down in 16 partitions"));
+        assert!(summary(&[1, 3]).starts_with("up to 2 replicas are down in each of 16 partitions"));
     }
 
     #[test]
