@@ -117,17 +117,17 @@ pub(super) async fn run(
             return Report::formatted(output, &approval, render_approval);
         }
     };
-    if !confirmation.yes && !std::io::stdin().is_terminal() {
-        bail!(
-            "this command moves data and needs confirmation, but stdin is not a terminal\n\
-             Next: repeat the command with --yes"
-        );
-    }
     let request = StageRequest { wishes: changes };
     let plan = preview_plan(admin, &request).await?;
     drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
     if !confirmation.force && !plan.dangers.is_empty() {
         return Err(dangerous_plan_error(admin, &plan).await.into());
+    }
+    if !confirmation.yes && !std::io::stdin().is_terminal() {
+        bail!(
+            "this command moves data and needs confirmation, but stdin is not a terminal\n\
+             Next: repeat the command with --yes"
+        );
     }
     if !confirmation.yes {
         if !confirm()? {

@@ -1,0 +1,21 @@
+"""Operator commands report the right problem, in a form that scripts and logs can use."""
+
+import pytest
+
+from cluster import Cluster
+
+
+@pytest.fixture(scope="module")
+def node():
+    cluster = Cluster(1)
+    try:
+        yield cluster.start().nodes[0]
+    finally:
+        cluster.close()
+
+
+def test_node_add_checks_the_name_before_it_asks_for_confirmation(node):
+    rejected = node.cli("node", "add", "misspelled", check=False)
+
+    assert rejected.returncode == 1 and "misspelled" in rejected.stderr, rejected
+    assert "--yes" not in rejected.stderr
