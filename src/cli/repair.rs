@@ -1,7 +1,7 @@
 //! The `quorate repair` command, which controls anti-entropy repair and shows which partitions are
 //! verified in sync.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -94,13 +94,23 @@ async fn wait(
 ) -> anyhow::Result<RepairReport> {
     let clock = OsClock::new();
     let mut detector = StallDetector::new(clock.monotonic(), timeout);
+    let (is_terminal, mut last_tenths) = (std::io::stderr().is_terminal(), None);
     loop {
         if let Some(run) = &report.run {
-            let line = progress_line(run, report.redundancy.partitions);
-            drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
+            let partitions = report.redundancy.partitions;
+            let line = progress_line(run, partitions);
+            let tenths = u64::from(run.done) * 10 / u64::from(partitions.max(1));
+            if is_terminal {
+                drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
+            } else if last_tenths.replace(tenths) != Some(tenths) {
+                // A log gets one line for each 10% of progress.
+                drop(writeln!(std::io::stderr(), "{line}"));
+            }
         }
         if detector.should_stop(&report, clock.monotonic()) {
-            drop(writeln!(std::io::stderr()));
+            if is_terminal {
+                drop(writeln!(std::io::stderr()));
+            }
             return Ok(report);
         }
         clock.sleep(Duration::from_secs(1)).await;

@@ -19,3 +19,9 @@ def test_node_add_checks_the_name_before_it_asks_for_confirmation(node):
 
     assert rejected.returncode == 1 and "misspelled" in rejected.stderr, rejected
     assert "--yes" not in rejected.stderr
+
+
+def test_piped_repair_progress_has_no_terminal_escapes(node):
+    progress = node.cli("repair", "start", "--wait").stderr
+
+    assert "100%" in progress and "\x1b" not in progress, progress
