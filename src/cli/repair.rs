@@ -83,6 +83,9 @@ pub(super) async fn run(
             };
             Ok(Report::formatted(output, &report, render)?.exit(exit))
         }
+        RepairCommand::Pause | RepairCommand::Resume => {
+            Report::formatted(output, &report, |report| render_with_run(report, None))
+        }
         _ => Report::formatted(output, &report, render),
     }
 }
@@ -201,6 +204,12 @@ fn describe_unverified(report: &RepairReport) -> Option<String> {
 }
 
 pub(super) fn render(report: &RepairReport) -> String {
+    render_with_run(report, report.run.as_ref())
+}
+
+/// Renders a report with the progress of `run`. That progress counts only the verifications since
+/// the last `repair start`, so it can differ from the number of partitions that are in sync.
+fn render_with_run(report: &RepairReport, run: Option<&RepairRun>) -> String {
     let redundancy = &report.redundancy;
     let paused = report.nodes.iter().filter(|node| node.paused).count();
     let state = match paused {
@@ -217,7 +226,8 @@ pub(super) fn render(report: &RepairReport) -> String {
         redundancy.partitions,
         or_dash(oldest)
     );
-    if let Some(run) = &report.run {
+    if let Some(run) = run {
+        text.push_str("Since 'repair start': ");
         text.push_str(&progress_line(run, redundancy.partitions));
         text.push('\n');
     }

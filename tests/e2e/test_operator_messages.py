@@ -1,5 +1,7 @@
 """Operator commands report the right problem, in a form that scripts and logs can use."""
 
+import re
+
 import pytest
 
 from cluster import Cluster
@@ -25,3 +27,14 @@ def test_piped_repair_progress_has_no_terminal_escapes(node):
     progress = node.cli("repair", "start", "--wait").stderr
 
     assert "100%" in progress and "\x1b" not in progress, progress
+
+
+def test_repair_pause_shows_one_partition_count(node):
+    node.cli("repair", "start")
+
+    paused = node.cli("repair", "pause").stdout
+    status = node.cli("repair", "status").stdout
+    node.cli("repair", "resume")
+
+    assert len(re.findall(r"\d+/\d+ partitions", paused)) == 1, paused
+    assert "Since 'repair start': [" in status
