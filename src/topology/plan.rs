@@ -305,7 +305,7 @@ impl Topology {
         layout: &Layout,
         members: Vec<Member>,
     ) -> Result<Plan, TopologyError> {
-        let target = layout.next(members.clone())?;
+        let target = layout.next(members.clone()).map_err(|error| self.invalid_layout(&error))?;
         let is_leaving = |member: &&Member| target.member(member.node).is_none();
         let leaving_nodes = layout.members().iter().filter(is_leaving).map(|member| member.node);
         let abandoned = leaving_nodes.filter(|node| !self.is_up(*node)).collect();

@@ -76,6 +76,11 @@ impl From<BootstrapError> for TopologyError {
 }
 
 impl Topology {
+    /// Converts a layout error, and names the node that it concerns.
+    pub(super) fn invalid_layout(&self, error: &LayoutError) -> TopologyError {
+        TopologyError::Refused(error.describe(|node| self.name(node)))
+    }
+
     /// Applies `change` to the active layout, and retries if a concurrent change wins.
     pub(super) async fn change(
         &self,
@@ -102,7 +107,7 @@ impl Topology {
         layout: &Layout,
         next: LayoutDraft,
     ) -> Result<Arc<Layout>, TopologyError> {
-        let next = Arc::new(layout.succeeded(next)?);
+        let next = Arc::new(layout.succeeded(next).map_err(|error| self.invalid_layout(&error))?);
         let encoded =
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;
         // The local voter would accept a larger layout, which no later round could send to the others.

@@ -4,16 +4,10 @@ import re
 
 import pytest
 
-from cluster import Cluster
-
 
 @pytest.fixture(scope="module")
-def node():
-    cluster = Cluster(1)
-    try:
-        yield cluster.start().nodes[0]
-    finally:
-        cluster.close()
+def node(new_module_cluster):
+    return new_module_cluster(1).nodes[0]
 
 
 def test_node_add_checks_the_name_before_it_asks_for_confirmation(node):
@@ -38,3 +32,11 @@ def test_repair_pause_shows_one_partition_count(node):
 
     assert len(re.findall(r"\d+/\d+ partitions", paused)) == 1, paused
     assert "Since 'repair start': [" in status
+
+
+def test_zone_that_is_too_long_is_reported_with_the_node_name(node):
+    staged = node.cli("layout", "stage", "set", "n1", "--zone", "z" * 300, check=False)
+    planned = node.cli("layout", "plan", check=False)
+    node.cli("layout", "clear")
+
+    assert "zone or tags of node n1 are too long" in staged.stderr + planned.stderr, (staged, planned)
