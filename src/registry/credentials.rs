@@ -152,7 +152,8 @@ impl Registry {
         quota: Quota,
     ) -> Result<(), RegistryError> {
         let _row_lock = self.lock_row(TableId::Credentials, access_key_id).await;
-        let existing = self.cache.credential_row(access_key_id).filter(|row| !row.deleted);
+        let existing = self.cache.credential_row(access_key_id);
+        let existing = existing.filter(|row| !row.deleted && !is_named_key_id(access_key_id));
         let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
         let row = CredentialRow { quota, ..existing.clone() };
         self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)

@@ -1,8 +1,8 @@
 //! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
 //! remains after they are deleted.
 
-use quorate::registry::settings::{Right, Rights, SettingsChange};
-use quorate::registry::{CreateBucket, OwnerId};
+use quorate::registry::settings::{Quota, Right, Rights, SettingsChange};
+use quorate::registry::{CreateBucket, OwnerId, RegistryError};
 use quorate::replication::Level;
 use quorate::store::Family;
 
@@ -67,5 +67,19 @@ fn a_deleted_bucket_leaves_no_setting_and_a_deleted_credential_no_secret() {
             assert!(!stores(&harness, number, Family::Buckets, b"a guest"), "node {number}");
             assert!(stores(&harness, number, Family::Credentials, no_secret), "node {number}");
         }
+    });
+}
+
+#[test]
+fn quota_cannot_be_set_on_a_named_key() {
+    with_cluster(52, Level::Strong, |harness| async move {
+        let registry = harness.node(1).directory.clone();
+        harness.sleep(5).await;
+        registry.create_key(&"photos".parse().unwrap()).await.unwrap();
+        assert!(stores(&harness, 1, Family::Credentials, b"key:photos:1"));
+
+        let rejected = registry.set_quota("key:photos:1", Quota::default()).await;
+
+        assert_eq!(rejected, Err(RegistryError::NoSuchCredential));
     });
 }
