@@ -101,7 +101,7 @@ impl Catalog {
             bucket_of(&conflict_row.row.routing).and_then(|id| self.registry.bucket_by_id(id));
         let Some(bucket) = bucket else { return Ok(true) };
         let layout = self.coordinator.layout()?;
-        let replica_set = ReplicaSet::of(&layout, conflict_row.partition);
+        let replica_set = ReplicaSet::of(&layout, conflict_row.row.partition(&layout));
         match replica_set.owners(usize::from(bucket.n)).first() {
             Some(&first) if first == self.coordinator.site().node => {
                 LOST_WRITES.inc();

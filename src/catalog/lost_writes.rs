@@ -90,6 +90,7 @@ impl LostWrite {
 /// The row to which a list of lost writes belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ConflictRow {
+    /// Any partition with the row's home. Keys contain only the home, so a split changes no key.
     pub(super) partition: Partition,
     pub(super) row: RowKey,
 }
@@ -100,7 +101,7 @@ impl ConflictRow {
     fn prefix(&self) -> BytesMut {
         let mut key = BytesMut::with_capacity(64 + self.row.sort.len());
         key.extend_from_slice(&[LIST_PREFIX]);
-        key.extend_from_slice(&self.partition.to_be_bytes());
+        key.extend_from_slice(&self.partition.home().to_be_bytes());
         for part in [&self.row.routing, &self.row.sort] {
             key.extend_from_slice(&u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());
             key.extend_from_slice(part);

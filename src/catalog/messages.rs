@@ -12,18 +12,25 @@ use crate::types::{BucketId, ExtentId};
 
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
-use super::usage::ShardUsage;
+use super::usage::{CountResult, CountedKeys, ShardUsage};
 
 /// A peer request about objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum CatalogRequest {
-    /// Return the purge watermark of this partition.
-    PurgeFloor { partition: u32 },
+    /// Return the purge watermark of this partition. `bounds_changes` is the sender's
+    /// [`Splits::changes`](crate::ring::Splits::changes).
+    PurgeFloor {
+        partition: u32,
+        #[serde(default)]
+        bounds_changes: u64,
+    },
     /// Return the lost writes that this node has recorded for an object.
     Lost { routing: Bytes, sort: Bytes },
     /// Return the local usage of these index shards, from counts not much older than
     /// `age_max_millis`.
     Count { shards: Vec<Bytes>, age_max_millis: u64 },
+    /// Works like `Count` for segments of index shards. It needs the scaling revision.
+    CountSegments { segments: Vec<CountedKeys>, age_max_millis: u64 },
     /// Record a lost write. The receiver is the first replica of the object.
     TakeLost { key: Bytes, lost: Bytes },
     /// Return how much of this bucket the node has yet to re-encode.
@@ -48,6 +55,7 @@ pub(super) enum CatalogReply {
     PurgeFloor { floor: HybridTime },
     Lost { lost: Vec<LostWrite> },
     Counted { counted: Vec<ShardUsage> },
+    CountedSegments { counted: Vec<CountResult> },
     Failed { error: RegistryError },
     Reencoding { left: StorageAmount },
     References { extents: Vec<ExtentId> },

@@ -45,6 +45,7 @@ mod reencode_backlog;
 mod rotation;
 mod row_keys;
 mod rows;
+mod segments;
 mod service;
 mod start;
 mod uploads;

@@ -2,10 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::replication::{Coordinator, ScanPage, ScanQuery};
+use crate::replication::{Coordinator, ScanEntry, ScanPage, ScanQuery};
 use crate::store::next_prefix;
 
 use super::error::CatalogError;
+
+/// The maximum number of additional scans that fill up a short page.
+const REFILLS_MAX: usize = 8;
+
+/// The size of the entries, in bytes, at which a short page is no longer filled up.
+const REFILL_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the first key of the page that follows `after`. If `after` is a common prefix of the
 /// listing, all keys with that prefix are skipped.
@@ -32,17 +38,41 @@ pub(super) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
 
 /// Scans until a page has an entry or the bucket ends. A page of only tombstones would give the
 /// client no position to continue from.
+///
+/// A scan also ends early after it has crossed many ranges. In a split bucket, a short page is
+/// therefore filled up with a few more scans.
 pub(super) async fn scan_nonempty_page(
     coordinator: &Coordinator,
     mut query: ScanQuery,
 ) -> Result<ScanPage, CatalogError> {
-    loop {
-        let page = coordinator.scan(&query).await?;
-        match page.next {
-            Some(next) if page.entries.is_empty() => query.from = next,
-            _ => return Ok(page),
+    let layout = coordinator.layout()?;
+    let is_divided =
+        |slice: &Bytes| layout.splits().shard(slice).is_some_and(|shard| shard.ranges.len() > 1);
+    let mut refills = if query.slices.iter().any(is_divided) { REFILLS_MAX } else { 0 };
+    let max = query.max;
+    let mut page = coordinator.scan(&query).await?;
+    while let Some(next) = page.next.clone() {
+        if !page.entries.is_empty() {
+            if refills == 0 || page.entries.len() >= max || is_large(&page) {
+                break;
+            }
+            refills -= 1;
         }
+        (query.from, query.max) = (next, max - page.entries.len());
+        let more = coordinator.scan(&query).await?;
+        page.entries.extend(more.entries);
+        page.next = more.next;
+        page.served.degraded |= more.served.degraded;
     }
+    Ok(page)
+}
+
+fn is_large(page: &ScanPage) -> bool {
+    let bytes = page.entries.iter().map(|entry| match entry {
+        ScanEntry::Row { sort, record } => sort.len() + record.len(),
+        ScanEntry::Prefix(prefix) => prefix.len(),
+    });
+    bytes.sum::<usize>() >= REFILL_BYTES_MAX
 }
 
 #[cfg(test)]

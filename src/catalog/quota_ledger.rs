@@ -33,7 +33,7 @@ struct CompletedWrites {
 /// The estimated usage of a bucket or bucket owner.
 #[derive(Default)]
 pub(super) struct UsageEstimate {
-    /// The last reported usage of each index shard.
+    /// The last reported usage of each segment, by name.
     shards: BTreeMap<Bytes, StorageAmount>,
     /// The start time of the last query to the replicas.
     pub(super) queried_at: Option<Monotonic>,
@@ -50,9 +50,9 @@ impl UsageEstimate {
         counted + self.in_flight + done
     }
 
-    /// Applies the counts of all current index shards. The counts were taken at the time `counted`
-    /// or later. A shard without a count retains its previous value. If every shard has a count,
-    /// writes completed before `counted` are dropped, because the counts include them.
+    /// Applies the counts of all current segments. The counts were taken at the time `counted`
+    /// or later. A segment without a count retains its previous value. If every segment has a
+    /// count, writes completed before `counted` are dropped, because the counts include them.
     pub(super) fn apply_counts(
         &mut self,
         counts: Vec<(Bytes, Option<StorageAmount>)>,

@@ -1,9 +1,10 @@
 //! Quota enforcement for buckets and bucket owners. The gateway checks the quota before it accepts
 //! a body.
 //!
-//! The first live replica of each index shard reports that shard's usage, and the gateway adds the
-//! writes that it has admitted since that report. A quota can therefore be exceeded only by the
-//! writes that other gateways admitted since the last count.
+//! The first live replica of each [segment](super::segments) reports that segment's usage, and the
+//! gateway adds the writes that it has admitted since that report. A quota can therefore be exceeded
+//! only by the writes that other gateways admitted since the last count. One request to each node
+//! covers all of that node's segments.
 //!
 //! The data of a multipart upload counts from the moment each part is stored. The completion adds
 //! only to the object count.
@@ -13,6 +14,7 @@
 //!   a write.
 //! - *A bucket has very many objects.* It is counted less often, so counting takes a small share of
 //!   the time. A write waits for a recount only if it would otherwise be rejected.
+//! - *A replica is still catching up, or its range has moved.* The gateway queries the next replica.
 //! - *A replica does not respond.* Its last reported usage applies, or zero if it never reported.
 //!   An unavailable count does not cause a write to be rejected.
 
@@ -20,20 +22,21 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use crate::env::{Monotonic, metrics, probe};
+use crate::membership::facts;
 use crate::registry::settings::{Quota, StorageAmount, Usage};
-use crate::registry::{BucketRecord, call_peer, shards};
+use crate::registry::{BucketRecord, call_peer};
 use crate::types::NodeId;
 
 use super::error::CatalogError;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::quota_ledger::{QuotaLedger, QuotaReservation, QuotaScope};
+use super::segments::segments_of;
 use super::service::Catalog;
-use super::usage::ShardUsage;
+use super::usage::{CountResult, CountedKeys, ShardUsage};
 
 static REJECTED_WRITES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -47,6 +50,9 @@ const COUNT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The minimum time between the last count and a recount for a write that would be rejected.
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
+
+/// A segment, and the live replicas that have not been queried for it yet.
+type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 
 impl Catalog {
     /// Reserves `amount_needed` against the quotas of the bucket and of its owner.
@@ -142,69 +148,94 @@ impl Catalog {
                 buckets
             }
         };
-        let responses = self.query_shard_usage(&buckets, age_max).await;
+        let responses = self.query_usage(&buckets, age_max).await;
         let ages = responses.iter().filter_map(|(_, counted)| Some(counted.as_ref()?.age_millis));
         let age = ages.max().unwrap_or_default();
         let counted = Monotonic(queried_at.0.saturating_sub(Duration::from_millis(age)));
         let amount = |counted: Option<ShardUsage>| counted.map(|it| it.usage().charged());
         let responses =
-            responses.into_iter().map(|(shard, counted)| (shard, amount(counted))).collect();
+            responses.into_iter().map(|(keys, counted)| (keys.name(), amount(counted))).collect();
         let mut estimate = ledger.estimate.lock();
         estimate.queried_at = Some(queried_at);
         estimate.apply_counts(responses, counted);
     }
 
-    /// Queries the usage of each index shard of `buckets`. A shard's result is `None` if its
-    /// replica did not respond.
-    async fn query_shard_usage(
+    /// Queries the usage of each segment of `buckets`. A segment's result is `None` if no replica
+    /// reported a count.
+    async fn query_usage(
         &self,
         buckets: &[Arc<BucketRecord>],
         age_max: Duration,
-    ) -> Vec<(Bytes, Option<ShardUsage>)> {
-        let mut by_node: BTreeMap<NodeId, Vec<Bytes>> = BTreeMap::new();
-        let mut responses = Vec::new();
+    ) -> Vec<(CountedKeys, Option<ShardUsage>)> {
+        let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
+        let (mut pending, mut responses) = (Vec::new(), Vec::new());
         for bucket in buckets {
-            for shard in shards(bucket) {
-                match self.first_live_replica(bucket, &shard) {
-                    Ok(Some(node)) => by_node.entry(node).or_default().push(shard),
-                    _ => responses.push((shard, None)),
+            for segment in segments_of(&layout, bucket) {
+                let replicas = self.live_replicas(&layout, bucket, &segment);
+                pending.push((CountedKeys::of(segment, bucket.n), replicas.into_iter()));
+            }
+        }
+        while !pending.is_empty() {
+            let mut by_node: BTreeMap<NodeId, Vec<PendingCount>> = BTreeMap::new();
+            for (keys, mut replicas) in std::mem::take(&mut pending) {
+                match replicas.next() {
+                    Some(node) => by_node.entry(node).or_default().push((keys, replicas)),
+                    None => responses.push((keys, None)),
+                }
+            }
+            let queries =
+                by_node.into_iter().map(|(node, counts)| self.query_node(node, counts, age_max));
+            for (count, result) in join_all(queries).await.into_iter().flatten() {
+                match result {
+                    CountResult::NotLocal => pending.push(count),
+                    result => responses.push((count.0, result.counted())),
                 }
             }
         }
-        let queries =
-            by_node.into_iter().map(|(node, shards)| self.query_node_usage(node, shards, age_max));
-        responses.extend(join_all(queries).await.into_iter().flatten());
         responses
     }
 
-    async fn query_node_usage(
+    async fn query_node(
         &self,
         node: NodeId,
-        shards: Vec<Bytes>,
+        counts: Vec<PendingCount>,
         age_max: Duration,
-    ) -> Vec<(Bytes, Option<ShardUsage>)> {
+    ) -> Vec<(PendingCount, CountResult)> {
+        let segments = counts.iter().map(|(keys, _)| keys.clone()).collect();
         let counted = match node == self.coordinator.site().node {
-            true => self.usage_cache.count_local(&self.coordinator, shards.clone(), age_max).await,
-            false => self.count_remote(node, shards.clone(), age_max).await,
+            true => Ok(self.usage_cache.count_local(&self.coordinator, segments, age_max).await),
+            false => self.count_remote(node, segments, age_max).await,
         };
         let counted = counted.unwrap_or_else(|error| {
             tracing::debug!(%node, %error, "usage query to a node failed");
             Vec::new()
         });
-        let counted = counted.into_iter().map(Some).chain(std::iter::repeat(None));
-        shards.into_iter().zip(counted).collect()
+        let counted = counted.into_iter().chain(std::iter::repeat(CountResult::Unknown));
+        counts.into_iter().zip(counted).collect()
     }
 
     async fn count_remote(
         &self,
         node: NodeId,
-        shards: Vec<Bytes>,
+        segments: Vec<CountedKeys>,
         age_max: Duration,
-    ) -> Result<Vec<ShardUsage>, CatalogError> {
+    ) -> Result<Vec<CountResult>, CatalogError> {
         let age_max_millis = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
-        let request = CatalogRequest::Count { shards, age_max_millis };
+        // No shard is split while a member runs an earlier release.
+        let is_earlier = self.coordinator.peers().revision(node) < facts::SCALING_REVISION
+            && segments.iter().all(CountedKeys::is_whole_shard);
+        let request = match is_earlier {
+            true => {
+                let shards = segments.iter().map(CountedKeys::routing).collect();
+                CatalogRequest::Count { shards, age_max_millis }
+            }
+            false => CatalogRequest::CountSegments { segments, age_max_millis },
+        };
         match call_peer(&self.coordinator, node, &request).await? {
-            CatalogReply::Counted { counted } => Ok(counted),
+            CatalogReply::CountedSegments { counted } => Ok(counted),
+            CatalogReply::Counted { counted } => {
+                Ok(counted.into_iter().map(CountResult::Counted).collect())
+            }
             CatalogReply::Failed { error } => Err(error.into()),
             other => {
                 Err(CatalogError::Internal { reason: format!("unexpected response: {other:?}") })
@@ -221,7 +252,7 @@ impl Catalog {
     /// Returns the usage of a bucket's objects and open uploads. Shards whose replica does not
     /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
-        let responses = self.query_shard_usage(std::slice::from_ref(bucket), Duration::ZERO).await;
+        let responses = self.query_usage(std::slice::from_ref(bucket), Duration::ZERO).await;
         responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()
     }
 }

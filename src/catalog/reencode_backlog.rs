@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::registry::bucket_of;
 use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::ring::LayoutVersion;
+use crate::ring::{LayoutVersion, ShardSegment};
 use crate::types::{BucketId, ByteCount, Code};
 
 use super::encoding_policy::{ExtentForm, Mismatch};
@@ -59,7 +59,7 @@ impl MismatchCounts {
     }
 }
 
-/// The re-encoding status of one index shard.
+/// The re-encoding status of one segment of an index shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardStatus {
     /// The mismatch counts, or `None` until the shard has been counted under the current policy.
@@ -79,8 +79,8 @@ pub(super) struct ReencodeBacklog {
     pub(super) small_body_max: OnceLock<ByteCount>,
     /// The forms written to each index shard since the job last collected them.
     pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<WrittenForm>>>,
-    /// The shards that this node is responsible for.
-    pub(super) shards: Mutex<BTreeMap<Bytes, ShardStatus>>,
+    /// The segments that this node is responsible for.
+    pub(super) shards: Mutex<BTreeMap<ShardSegment, ShardStatus>>,
     /// The amount re-encoded since the node started.
     pub(super) done: Mutex<StorageAmount>,
 }
@@ -121,7 +121,7 @@ impl ReencodeBacklog {
     pub(super) fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {
         let mut sum = MismatchCounts::default();
         for (shard, status) in self.shards.lock().iter() {
-            if bucket.is_none() || bucket_of(shard) == bucket {
+            if bucket.is_none() || bucket_of(&shard.routing) == bucket {
                 let counted = status.census.iter().flat_map(|census| &census.0);
                 counted.for_each(|(mismatch, amount)| sum.add(*mismatch, *amount));
             }

@@ -10,14 +10,13 @@ use crate::blob::Blobs;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
 use crate::env::{Monotonic, deadline_in, probe};
-use crate::membership::Liveness;
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::{
-    ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record, ReplicaPlan,
+    ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record,
     ReplicationError, RowKey, RowLocks, RowToChange, ServiceLevel, TableId, WriteReceipt,
 };
 use crate::ring::Partition;
-use crate::types::{ByteCount, NodeId, with_names};
+use crate::types::{ByteCount, with_names};
 
 use super::classes::StorageClasses;
 use super::error::CatalogError;
@@ -220,6 +219,20 @@ impl Catalog {
         self.coordinator.replica().standings().of(partition).ground.purged
     }
 
+    /// Returns the local purge watermark of a partition for a node whose layout has
+    /// `bounds_changes`. The result is zero if this node has seen later splits, because the
+    /// watermark does not cover keys that were split off.
+    pub(super) fn purge_watermark_as_of(
+        &self,
+        partition: Partition,
+        bounds_changes: u64,
+    ) -> HybridTime {
+        let watermark = self.local_purge_watermark(partition);
+        let layout = self.coordinator.layout();
+        let is_covered = layout.is_ok_and(|layout| layout.splits().changes <= bounds_changes);
+        if is_covered { watermark } else { HybridTime::default() }
+    }
+
     /// Returns a client for the keys that the external KMS protects.
     pub(super) fn kms(&self) -> KmsClient<'_> {
         KmsClient { coordinator: &self.coordinator, kms_keys: &self.kms_keys }
@@ -255,22 +268,5 @@ impl Catalog {
     #[must_use]
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
-    }
-
-    /// Returns the first live replica of an index shard, which is responsible for the shard.
-    /// Returns `None` if all its replicas appear to be down.
-    pub(in crate::catalog) fn first_live_replica(
-        &self,
-        bucket: &BucketRecord,
-        shard: &Bytes,
-    ) -> Result<Option<NodeId>, CatalogError> {
-        let layout = self.coordinator.layout()?;
-        let partition = layout.partition_of(shard);
-        let plan =
-            ReplicaPlan::for_partition(&layout, partition, usize::from(bucket.n), bucket.level)?;
-        let me = self.coordinator.site().node;
-        let peers = self.coordinator.peers();
-        let is_up = |node: &&_| **node == me || peers.liveness(**node) == Liveness::Up;
-        Ok(plan.owners.iter().find(is_up).copied())
     }
 }

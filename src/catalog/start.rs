@@ -17,6 +17,7 @@ use super::key_messages::KeyRequest;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{BodyLimiter, Catalog, CatalogLimits};
+use super::usage::{CountResult, CountedKeys};
 use super::values::{KvRow, RegisterRow};
 use super::write_hook::CatalogWriteHook;
 
@@ -108,14 +109,22 @@ impl Catalog {
             return self.registry.serve(request).await;
         };
         let response = match catalog_request {
-            CatalogRequest::PurgeFloor { partition } => {
-                Ok(CatalogReply::PurgeFloor { floor: self.local_purge_watermark(partition.into()) })
+            CatalogRequest::PurgeFloor { partition, bounds_changes } => {
+                let floor = self.purge_watermark_as_of(partition.into(), bounds_changes);
+                Ok(CatalogReply::PurgeFloor { floor })
             }
             CatalogRequest::Count { shards, age_max_millis } => {
+                let segments = shards.into_iter().map(CountedKeys::of_shard).collect();
+                let age_max = Duration::from_millis(age_max_millis);
+                let all = self.usage_cache.count_local(&self.coordinator, segments, age_max).await;
+                let counted = all.into_iter().map_while(CountResult::counted).collect();
+                Ok(CatalogReply::Counted { counted })
+            }
+            CatalogRequest::CountSegments { segments, age_max_millis } => {
                 let age_max = Duration::from_millis(age_max_millis);
                 let counted =
-                    self.usage_cache.count_local(&self.coordinator, shards, age_max).await;
-                counted.map(|counted| CatalogReply::Counted { counted })
+                    self.usage_cache.count_local(&self.coordinator, segments, age_max).await;
+                Ok(CatalogReply::CountedSegments { counted })
             }
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })

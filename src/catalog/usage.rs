@@ -4,6 +4,9 @@
 //! Counting many objects is slow, so results are cached, and counting takes at most
 //! `1 / COUNT_TIME_DIVISOR` of the time.
 //!
+//! A node counts a segment only if it is a caught-up replica of all its keys, both before and after
+//! the count. Otherwise a range that is moving to or from the node would appear nearly empty.
+//!
 //! If a gateway crashed while replacing a version, that version may be stored both in the object
 //! record and in its own row. It is then counted twice until the key is written again.
 
@@ -18,9 +21,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::codec::decode_format;
-use crate::env::Monotonic;
+use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::registry::settings::{OpenUploads, StorageAmount, Usage};
-use crate::replication::{Coordinator, Record, ReplicationError, TableId};
+use crate::replication::{Coordinator, Record, ReplicaSet, ReplicationError, TableId};
+use crate::ring::{Layout, ShardSegment};
+use crate::store::StoreError;
 use crate::types::UploadId;
 
 use super::error::CatalogError;
@@ -37,7 +42,94 @@ const COUNT_TIME_DIVISOR_AT_QUOTA: u32 = 2;
 /// How long an unused count stays in the cache.
 const CACHE_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// The usage of one index shard and the age of the count.
+/// How long a request waits for counts before it returns the previous ones. It is shorter than the
+/// timeout of the request.
+const COUNT_WAIT_MAX: Duration = Duration::from_secs(8);
+
+/// The number of ranges that may each use the share of the time that [`COUNT_TIME_DIVISOR`] allows.
+/// A node with more ranges counts each of them less often.
+const RANGES_AT_FULL_RATE: usize = 4;
+
+/// The keys of an index shard that are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct CountedKeys {
+    routing: Bytes,
+    start: Bytes,
+    end: Option<Bytes>,
+    /// The replication factor of the bucket.
+    n: u8,
+}
+
+impl CountedKeys {
+    pub(super) fn of(segment: ShardSegment, n: u8) -> Self {
+        let ShardSegment { routing, start, end, .. } = segment;
+        Self { routing, start, end, n }
+    }
+
+    /// Returns the keys of a whole shard. Earlier releases request them without the replication
+    /// factor.
+    pub(super) const fn of_shard(routing: Bytes) -> Self {
+        Self { routing, start: Bytes::new(), end: None, n: u8::MAX }
+    }
+
+    pub(super) fn is_whole_shard(&self) -> bool {
+        self.start.is_empty() && self.end.is_none()
+    }
+
+    pub(super) fn routing(&self) -> Bytes {
+        self.routing.clone()
+    }
+
+    /// Returns a name that differs for all different bounds. A boundary contains no zero byte.
+    pub(super) fn name(&self) -> Bytes {
+        let end = self.end.as_deref().unwrap_or_default();
+        [&self.routing[..], &self.start[..], &[0], end].concat().into()
+    }
+
+    fn segment(&self, layout: &Layout) -> ShardSegment {
+        let first = layout.segment_of_key(&self.routing, &self.start);
+        ShardSegment { start: self.start.clone(), end: self.end.clone(), ..first }
+    }
+
+    /// Returns whether this node is a caught-up replica of all the keys. They may span several
+    /// ranges if the gateway has not seen a split yet.
+    fn are_local(&self, coordinator: &Coordinator) -> bool {
+        let Ok(layout) = coordinator.layout() else { return false };
+        let mut from = Some(self.start.clone());
+        while let Some(key) = from {
+            let ShardSegment { partition, end, .. } = layout.segment_of_key(&self.routing, &key);
+            let replica_set = ReplicaSet::of(&layout, partition);
+            if !replica_set.is_owner(coordinator.site().node, usize::from(self.n))
+                || coordinator.is_rebuilding(partition)
+            {
+                return false;
+            }
+            from = end.filter(|next| self.end.as_ref().is_none_or(|end| next < end));
+        }
+        true
+    }
+}
+
+/// A node's response to a request for one count.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum CountResult {
+    Counted(ShardUsage),
+    /// The first count has not finished, or it has failed.
+    Unknown,
+    /// The node lacks some of the rows, so another replica must count them.
+    NotLocal,
+}
+
+impl CountResult {
+    pub(super) const fn counted(self) -> Option<ShardUsage> {
+        match self {
+            Self::Counted(usage) => Some(usage),
+            Self::Unknown | Self::NotLocal => None,
+        }
+    }
+}
+
+/// The usage of one segment and the age of the count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ShardUsage {
     pub(super) amount: StorageAmount,
@@ -53,7 +145,7 @@ impl ShardUsage {
     }
 }
 
-/// A cached count of one index shard.
+/// A cached count of one segment.
 #[derive(Clone, Copy)]
 struct CachedCount {
     usage: Usage,
@@ -61,20 +153,28 @@ struct CachedCount {
     duration: Duration,
 }
 
-/// The cached counts by index shard. A task holds a shard's lock while it counts that shard.
+/// The cache entry of one segment.
 #[derive(Default)]
-pub(super) struct UsageCache(Mutex<BTreeMap<Bytes, Arc<tokio::sync::Mutex<Option<CachedCount>>>>>);
+struct CountSlot {
+    /// The lock that a task holds while it counts the segment.
+    counting: tokio::sync::Mutex<()>,
+    last: Mutex<Option<CachedCount>>,
+}
+
+/// The cached counts by segment.
+#[derive(Default)]
+pub(super) struct UsageCache(Mutex<BTreeMap<CountedKeys, Arc<CountSlot>>>);
 
 impl UsageCache {
-    fn of(&self, shard: &Bytes, now: Monotonic) -> Arc<tokio::sync::Mutex<Option<CachedCount>>> {
+    fn of(&self, keys: &CountedKeys, now: Monotonic) -> Arc<CountSlot> {
         let mut all = self.0.lock();
-        if !all.contains_key(shard) {
-            all.retain(|_, count| {
-                let Ok(count) = count.try_lock() else { return true };
-                count.is_some_and(|count| now.since(count.started_at) < CACHE_LIFETIME)
+        if !all.contains_key(keys) {
+            let is_recent = |count: CachedCount| now.since(count.started_at) < CACHE_LIFETIME;
+            all.retain(|_, slot| {
+                Arc::strong_count(slot) > 1 || slot.last.lock().is_some_and(is_recent)
             });
         }
-        Arc::clone(all.entry(shard.clone()).or_default())
+        Arc::clone(all.entry(keys.clone()).or_default())
     }
 }
 
@@ -90,7 +190,7 @@ fn usage_of_version_row(record: &[u8]) -> StorageAmount {
     object.map(|object| StorageAmount::one(object.size)).unwrap_or_default()
 }
 
-/// Counts the open uploads of one index shard. It relies on upload rows sorting before all part
+/// Counts the open uploads of one segment. It relies on upload rows sorting before all part
 /// rows.
 #[derive(Default)]
 struct UploadCounter {
@@ -122,78 +222,101 @@ impl UploadCounter {
 }
 
 impl UsageCache {
-    /// Returns the local usage of each index shard, from counts that are not much older than
-    /// `age_max`. Counting continues if the caller is cancelled, so that a retry finds the result.
+    /// Returns the local usage of each segment, from counts that are not much older than `age_max`.
+    /// If counting takes too long, the previous counts are returned. Counting then continues, so
+    /// that a later request finds the result.
     pub(super) async fn count_local(
-        self: &Arc<Self>,
-        coordinator: &Coordinator,
-        shards: Vec<Bytes>,
-        age_max: Duration,
-    ) -> Result<Vec<ShardUsage>, CatalogError> {
-        let (sender, receiver) = oneshot::channel();
-        let (counts, task_coordinator) = (Arc::clone(self), coordinator.clone());
-        let count = async move {
-            let mut counted = Vec::with_capacity(shards.len());
-            for shard in shards {
-                counted.push(counts.count_shard(&task_coordinator, &shard, age_max).await);
-            }
-            drop(sender.send(counted.into_iter().collect()));
-        };
-        coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
-        let stopping =
-            || CatalogError::Internal { reason: "this node is shutting down".to_owned() };
-        receiver.await.unwrap_or_else(|_| Err(stopping()))
-    }
-
-    async fn count_shard(
         &self,
         coordinator: &Coordinator,
-        shard: &Bytes,
+        segments: Vec<CountedKeys>,
         age_max: Duration,
-    ) -> Result<ShardUsage, CatalogError> {
-        let clock = Arc::clone(&coordinator.site().clock);
-        let cached = self.of(shard, clock.monotonic());
-        let mut cached = cached.lock().await;
+    ) -> Vec<CountResult> {
+        let clock = &*coordinator.site().clock;
+        let with_slot = |keys| (self.of(&keys, clock.monotonic()), keys);
+        let slots: Vec<(Arc<CountSlot>, CountedKeys)> =
+            segments.into_iter().map(with_slot).collect();
+        let (sender, receiver) = oneshot::channel();
+        let (task_slots, task_coordinator) = (slots.clone(), coordinator.clone());
+        let count = async move {
+            let divisor = time_divisor(task_slots.iter().map(|(_, keys)| keys), age_max);
+            for (slot, keys) in task_slots {
+                if let Err(error) = slot.refresh(&task_coordinator, &keys, (age_max, divisor)).await
+                {
+                    tracing::warn!(%error, "failed to count the objects of an index shard");
+                }
+            }
+            // The send fails if the request has stopped waiting.
+            sender.send(()).ok();
+        };
+        coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
+        timeout_at(clock, deadline_in(clock, COUNT_WAIT_MAX), receiver).await;
+        let result = |(slot, keys): &(Arc<CountSlot>, CountedKeys)| {
+            if !keys.are_local(coordinator) {
+                return CountResult::NotLocal;
+            }
+            let Some(count) = *slot.last.lock() else { return CountResult::Unknown };
+            let age = clock.monotonic().since(count.started_at).as_millis();
+            let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
+            let Usage { objects, open_uploads } = count.usage;
+            CountResult::Counted(ShardUsage { amount: objects, open_uploads, age_millis })
+        };
+        slots.iter().map(result).collect()
+    }
+}
+
+/// Returns the factor by which the reuse of each count must exceed the count's duration.
+fn time_divisor<'a>(segments: impl Iterator<Item = &'a CountedKeys>, age_max: Duration) -> u32 {
+    // An `age_max` of zero means that a write is about to be rejected, which justifies more
+    // frequent counts.
+    let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
+    let ranges = segments.filter(|keys| !keys.is_whole_shard()).count();
+    let sharing = ranges.div_ceil(RANGES_AT_FULL_RATE).max(1);
+    divisor.saturating_mul(u32::try_from(sharing).unwrap_or(u32::MAX))
+}
+
+impl CountSlot {
+    /// Counts the segment, unless the last count is recent enough.
+    async fn refresh(
+        &self,
+        coordinator: &Coordinator,
+        keys: &CountedKeys,
+        (age_max, divisor): (Duration, u32),
+    ) -> Result<(), CatalogError> {
+        let clock = &coordinator.site().clock;
+        let _guard = self.counting.lock().await;
         let started_at = clock.monotonic();
-        // An `age_max` of zero means that a write is about to be rejected, which justifies more
-        // frequent counts.
-        let divisor =
-            if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
-        let is_fresh = |count: &CachedCount| {
+        let is_fresh = |count: CachedCount| {
             started_at.since(count.started_at)
                 <= age_max.max(count.duration.saturating_mul(divisor))
         };
-        let count = match cached.filter(is_fresh) {
-            Some(count) => count,
-            None => {
-                let usage = Self::count_rows(coordinator, shard).await?;
-                let duration = clock.monotonic().since(started_at);
-                *cached.insert(CachedCount { usage, started_at, duration })
-            }
-        };
-        let age = clock.monotonic().since(count.started_at).as_millis();
-        let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
-        let Usage { objects, open_uploads } = count.usage;
-        Ok(ShardUsage { amount: objects, open_uploads, age_millis })
-    }
-
-    async fn count_rows(coordinator: &Coordinator, shard: &Bytes) -> Result<Usage, CatalogError> {
-        let partition = coordinator.layout()?.partition_of(shard);
-        let replica = coordinator.replica();
-        // Count uploads first, so that an upload that completes during the count is counted twice
-        // instead of being missed.
-        let slice = (partition, shard.clone());
-        let uploads = replica.fold_slice_rows(TableId::Uploads, slice, UploadCounter::visit).await;
-        let open_uploads = uploads.map_err(ReplicationError::from)?.total;
-        let mut all = StorageAmount::default();
-        for (table, count) in [
-            (TableId::Objects, usage_of_object_row as fn(&[u8]) -> StorageAmount),
-            (TableId::Versions, usage_of_version_row),
-        ] {
-            let add = move |sum: &mut StorageAmount, record: &[u8]| *sum += count(record);
-            let counted = replica.fold_slice(table, (partition, shard.clone()), add).await;
-            all += counted.map_err(ReplicationError::from)?;
+        if self.last.lock().is_some_and(is_fresh) || !keys.are_local(coordinator) {
+            return Ok(());
         }
-        Ok(Usage { objects: all, open_uploads })
+        let segment = keys.segment(&*coordinator.layout()?);
+        let usage = count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
+        if keys.are_local(coordinator) {
+            let duration = clock.monotonic().since(started_at);
+            *self.last.lock() = Some(CachedCount { usage, started_at, duration });
+        }
+        Ok(())
     }
+}
+
+async fn count_rows(
+    coordinator: &Coordinator,
+    segment: &ShardSegment,
+) -> Result<Usage, StoreError> {
+    let replica = coordinator.replica();
+    // Count uploads first, so that an upload that completes during the count is counted twice
+    // instead of being missed.
+    let uploads = replica.fold_segment(TableId::Uploads, segment, UploadCounter::visit).await?;
+    let mut objects = StorageAmount::default();
+    for (table, count) in [
+        (TableId::Objects, usage_of_object_row as fn(&[u8]) -> StorageAmount),
+        (TableId::Versions, usage_of_version_row),
+    ] {
+        let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| *sum += count(record);
+        objects += replica.fold_segment(table, segment, add).await?;
+    }
+    Ok(Usage { objects, open_uploads: uploads.total })
 }

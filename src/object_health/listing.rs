@@ -78,6 +78,13 @@ pub struct ListPage {
 }
 
 impl ListPage {
+    /// Records that all or part of a shard could not be examined.
+    fn skip(&mut self, bucket: &str, shard: u16, error: InspectError) {
+        if self.skipped.last().is_none_or(|last| (last.0.as_str(), last.1) != (bucket, shard)) {
+            self.skipped.push((bucket.to_owned(), shard, error));
+        }
+    }
+
     fn add(&mut self, bucket: &str, objects: Vec<ObjectAtRisk>, at_least: Availability) {
         for object in objects {
             if object.health.availability >= at_least {
@@ -116,7 +123,13 @@ impl ObjectMonitor {
                         page.add(name, inspected.at_risk, at_least);
                         position = inspected.next;
                     }
-                    Err(error) => page.skipped.push((name.to_owned(), shard.index, error)),
+                    Err(error) => {
+                        page.skip(name, shard.index, error);
+                        // The other ranges of the shard have different replicas.
+                        let layout = self.catalog.coordinator().layout().ok();
+                        let failed = layout.map(|it| it.segment_of_key(&routing, &at.from));
+                        position = failed.and_then(|segment| at.after(bucket, &segment));
+                    }
                 }
             }
         }

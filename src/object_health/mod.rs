@@ -1,6 +1,8 @@
 //! Cluster-wide counts of degraded, unreadable and lost objects.
 //!
-//! Each index shard is scanned in the background by the first running node in its preference list.
+//! Each index shard, or each range of a split shard, is scanned in the background by the first
+//! running node in its preference list.
+//!
 //! `quorate status` gathers the counts of all nodes, together with their records of shards that
 //! lost all replicas.
 //!
@@ -20,6 +22,7 @@
 
 mod listing;
 mod monitor;
+mod range_tally;
 mod scanner;
 mod tally;
 

@@ -14,11 +14,12 @@ use crate::codec::{decode_message, encode_message};
 use crate::env::{Clock, Monotonic, deadline_in, timeout_at};
 use crate::membership::{Gossip, Liveness};
 use crate::net::{HandlerError, Message, ServiceId, call_large};
-use crate::registry::LossRecords;
+use crate::registry::{LossRecords, ShardId};
 use crate::replication::ReplicationError;
 use crate::ring::Layout;
 use crate::types::NodeId;
 
+use super::range_tally::{RangeCounts, RangeTally};
 use super::scanner::ScanState;
 use super::tally::Tally;
 
@@ -59,6 +60,15 @@ pub struct ClusterObjects {
     pub tally: Tally,
     /// The shards that lost all replicas, and the losses that the operator has acknowledged.
     pub losses: LossRecords,
+}
+
+/// One node's response. Earlier releases decode it as [`ClusterObjects`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct NodeReport {
+    tally: Tally,
+    losses: LossRecords,
+    ranges: RangeCounts,
 }
 
 /// The monitor that scans this node's index shards and gathers the results of all nodes.
@@ -116,18 +126,32 @@ impl ObjectMonitor {
         let request = Request::Report { evidence };
         let peers = self.live_peers(&layout).into_iter().map(|peer| self.call(peer, &request));
         let (own, reports) = join(self.local_report(evidence), join_all(peers)).await;
-        let mut total = own?;
-        for report in reports {
-            let report = report.unwrap_or_else(|| ClusterObjects {
-                tally: Tally::unknown(),
-                losses: LossRecords::default(),
-            });
-            total.tally.add_node(&report.tally);
-            total.losses.merge(&report.losses);
+        let (mut counts, mut losses) = (RangeTally::default(), LossRecords::default());
+        for report in std::iter::once(Some(own?)).chain(reports) {
+            let unknown = || NodeReport { tally: Tally::unknown(), ..NodeReport::default() };
+            let report = report.unwrap_or_else(unknown);
+            counts.add_node(&RangeTally { base: report.tally, ranges: report.ranges });
+            losses.merge(&report.losses);
         }
-        let registry = self.catalog.directory();
-        total.tally.shards.retain(|shard, _| !registry.is_deleted(shard.bucket));
-        Ok(total)
+        let (mut tally, registry) = (counts.total(), self.catalog.directory());
+        tally.shards.retain(|shard, _| !registry.is_deleted(shard.bucket));
+        if !tally.is_partial && !losses.is_empty() {
+            self.lower_acknowledged_of_split_shards(&layout, &tally).await;
+        }
+        Ok(ClusterObjects { tally, losses })
+    }
+
+    /// Calls [`ObjectMonitor::lower_acknowledged`] for the shards that no single node scans. `tally`
+    /// must be complete.
+    async fn lower_acknowledged_of_split_shards(&self, layout: &Layout, tally: &Tally) {
+        for bucket in self.catalog.directory().buckets() {
+            for (shard, routing) in ShardId::all_of(&bucket) {
+                if !layout.segment_of_key(&routing, b"").is_whole_shard() {
+                    let affected = tally.shards.get(&shard).map_or(0, |it| it.affected());
+                    self.lower_acknowledged(shard, affected).await;
+                }
+            }
+        }
     }
 
     /// Works like [`ObjectMonitor::gather`], but caches the result to limit the load that
@@ -168,7 +192,7 @@ impl ObjectMonitor {
         self.call(peer, &Request::StoreLosses { losses }).await.is_some()
     }
 
-    async fn call(&self, peer: NodeId, request: &Request) -> Option<ClusterObjects> {
+    async fn call(&self, peer: NodeId, request: &Request) -> Option<NodeReport> {
         let message = Message::from(encode_message(request).ok()?);
         let transport = &**self.catalog.coordinator().transport();
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
@@ -179,7 +203,7 @@ impl ObjectMonitor {
         decode_message(&response.ok()?.body).ok()
     }
 
-    async fn local_report(&self, evidence: Evidence) -> Result<ClusterObjects, ReplicationError> {
+    async fn local_report(&self, evidence: Evidence) -> Result<NodeReport, ReplicationError> {
         let layout = self.catalog.coordinator().layout()?;
         let down = self.down_members(&layout);
         let (request, is_slow) =
@@ -190,8 +214,8 @@ impl ObjectMonitor {
             let scanned = async move { served.wait_for(|served| *served >= request).await.is_ok() };
             timeout_at(self.clock(), deadline_in(self.clock(), SCAN_WAIT), scanned).await;
         }
-        let tally = self.state.lock().tally();
-        Ok(ClusterObjects { tally, losses: self.catalog.directory().losses()? })
+        let RangeTally { base: tally, ranges } = self.state.lock().tally();
+        Ok(NodeReport { tally, ranges, losses: self.catalog.directory().losses()? })
     }
 
     /// Serves a peer's request.
@@ -206,7 +230,7 @@ impl ObjectMonitor {
             Request::Report { evidence } => self.local_report(evidence).await,
             Request::StoreLosses { losses } => {
                 let stored = self.catalog.directory().update_losses(|it| it.merge(&losses)).await;
-                stored.map(|()| ClusterObjects::default())
+                stored.map(|()| NodeReport::default())
             }
         };
         let response = response.map_err(|error| failed(&error))?;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use prometheus::{IntGauge, IntGaugeVec};
 
@@ -14,11 +13,12 @@ use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
 use crate::registry::{BucketRecord, LossRecords, ShardId};
 use crate::replication::{ReplicaSet, ReplicationError};
-use crate::ring::{Layout, LayoutVersion};
+use crate::ring::{Layout, LayoutVersion, Partition, ShardSegment};
 use crate::types::NodeId;
 
 use super::monitor::{Evidence, ObjectMonitor, SCAN_WAIT};
-use super::tally::Tally;
+use super::range_tally::RangeTally;
+use super::tally::{ShardTally, Tally};
 
 static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
@@ -69,6 +69,8 @@ struct Conditions {
     /// For each node: its id, its boot count, and three flags (serving, being rebuilt, failing to
     /// fetch referenced extents).
     nodes: Vec<(NodeId, u32, [bool; 3])>,
+    /// The ranges that this node scans.
+    ranges: Vec<ShardSegment>,
 }
 
 struct FinishedScan {
@@ -83,10 +85,10 @@ pub(super) struct ScanState {
     down: BTreeSet<NodeId>,
     /// Incremented whenever `down` changes, which aborts the running scan.
     generation: u64,
-    result: Tally,
+    result: RangeTally,
     finished: Option<FinishedScan>,
     /// The start time and the partial counts of the scan in progress.
-    running: Option<(Monotonic, Tally)>,
+    running: Option<(Monotonic, RangeTally)>,
     requests: u64,
     evidence: Evidence,
 }
@@ -96,7 +98,7 @@ impl Default for ScanState {
         Self {
             down: BTreeSet::new(),
             generation: 0,
-            result: Tally::unknown(),
+            result: RangeTally::unknown(),
             finished: None,
             running: None,
             requests: 0,
@@ -135,7 +137,7 @@ impl ScanState {
 
     /// Returns the last result. Where the scan in progress has reached a higher count, that count
     /// is used.
-    pub(super) fn tally(&self) -> Tally {
+    pub(super) fn tally(&self) -> RangeTally {
         let mut tally = self.result.clone();
         if let Some((_, running)) = &self.running {
             tally.raise_to(running);
@@ -225,7 +227,15 @@ impl ObjectMonitor {
         Worker::new("object health", NextStep::called(&self.wake).within(TICK), scanner, step)
     }
 
-    fn conditions(&self, layout: &Layout) -> Conditions {
+    /// Returns whether this node scans the index rows in `partition`.
+    fn is_scanner(&self, layout: &Layout, partition: Partition, down: &BTreeSet<NodeId>) -> bool {
+        let nodes = ReplicaSet::of(layout, partition);
+        let members = layout.members().iter().map(|member| &member.node);
+        let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
+        scanner == Some(&self.local_node())
+    }
+
+    fn conditions(&self, layout: &Layout, down: &BTreeSet<NodeId>) -> Conditions {
         let nodes = self.gossip.peers().into_iter().map(|peer| {
             let is_set = |name: &str| peer.facts.get(name).is_some_and(|value| !value.is_empty());
             (peer.node, peer.boot, [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT].map(is_set))
@@ -233,7 +243,10 @@ impl ObjectMonitor {
         let rebalance = layout.course();
         let plan =
             (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some());
-        Conditions { plan, nodes: nodes.collect() }
+        let shards = layout.splits().shards.iter();
+        let ranges = shards.flat_map(|shard| layout.segments_of_shard(&shard.routing));
+        let ranges = ranges.filter(|range| self.is_scanner(layout, range.partition, down));
+        Conditions { plan, nodes: nodes.collect(), ranges: ranges.collect() }
     }
 
     /// Runs a scan if one is due. Returns false if it was aborted because a node went down or
@@ -242,7 +255,8 @@ impl ObjectMonitor {
         if self.catalog.directory().unready().is_some() {
             return true;
         }
-        let (down, conditions) = (self.down_members(layout), self.conditions(layout));
+        let down = self.down_members(layout);
+        let conditions = self.conditions(layout, &down);
         let started = self.clock().monotonic();
         let generation = {
             let mut state = self.state.lock();
@@ -253,19 +267,19 @@ impl ObjectMonitor {
             // The last result stays visible during the scan, but it no longer describes every
             // object.
             let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
-            state.result.is_partial |= is_outdated;
-            (state.running, state.evidence) = (Some((started, Tally::default())), Evidence::None);
+            state.result.base.is_partial |= is_outdated;
+            (state.running, state.evidence) =
+                (Some((started, RangeTally::default())), Evidence::None);
             state.generation
         };
         for bucket in self.catalog.directory().buckets() {
             for (shard, routing) in ShardId::all_of(&bucket) {
-                let nodes = ReplicaSet::of(layout, layout.partition_of(&routing));
-                let members = layout.members().iter().map(|member| &member.node);
-                let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
-                if scanner == Some(&self.local_node())
-                    && !self.scan_shard(&bucket, (shard, &routing), generation).await
-                {
-                    return false;
+                for segment in layout.segments_of_shard(&routing) {
+                    if self.is_scanner(layout, segment.partition, &down)
+                        && !self.scan_segment(&bucket, (shard, &segment), generation).await
+                    {
+                        return false;
+                    }
                 }
             }
         }
@@ -278,29 +292,30 @@ impl ObjectMonitor {
         let mut state = self.state.lock();
         let running = state.running.take().filter(|_| state.generation == generation);
         let Some((_, tally)) = running else { return false };
-        if tally.lost() > state.result.lost() {
+        let total = tally.total();
+        if total.lost() > state.result.total().lost() {
             tracing::error!(
-                objects = tally.lost(),
+                objects = total.lost(),
                 "found objects whose data is lost; run 'quorate object list --lost'"
             );
         }
         (state.result, state.finished) = (tally, Some(finished));
-        export(&state.result);
+        export(&total);
         true
     }
 
-    /// Adds one shard to the running scan. Returns false if the scan was aborted.
-    async fn scan_shard(
+    /// Adds one segment of a shard to the running scan. Returns false if the scan was aborted.
+    async fn scan_segment(
         &self,
         bucket: &BucketRecord,
-        (shard, routing): (ShardId, &Bytes),
+        (shard, segment): (ShardId, &ShardSegment),
         generation: u64,
     ) -> bool {
         let mut cursor = Some(ShardCursor::default());
         let (mut unreadable, mut is_counted) = (0, true);
         while let Some(position) = cursor.take() {
             let page_started = self.clock().monotonic();
-            let page = self.catalog.inspect_shard(bucket, routing, &position).await;
+            let page = self.catalog.inspect_segment(bucket, segment, &position).await;
             let layout = self.catalog.coordinator().layout();
             let down = layout.map(|layout| self.down_members(&layout)).unwrap_or_default();
             let scan_started = {
@@ -313,24 +328,30 @@ impl ObjectMonitor {
                 is_counted &= page.is_ok();
                 match page {
                     Ok(page) => {
-                        tally.add_page(shard, &page);
+                        let counts = tally.base.add_page(&page);
+                        tally.add(shard, segment, counts);
+                        unreadable += counts.affected();
                         cursor = page.next;
                     }
                     Err(InspectError::NoReplica) => {
-                        tally.shards.entry(shard).or_default().is_offline = true;
-                        tally.is_partial = true;
+                        tally.add(
+                            shard,
+                            segment,
+                            ShardTally { is_offline: true, ..<_>::default() },
+                        );
+                        tally.base.is_partial = true;
                     }
                     Err(InspectError::Read(error)) => {
                         tracing::debug!(bucket = %bucket.name, %error, "shard scan failed");
-                        tally.is_partial = true;
+                        tally.base.is_partial = true;
                     }
                 }
-                unreadable = tally.shards.get(&shard).map_or(0, |it| it.unreadable + it.lost);
                 *started
             };
             self.throttle(scan_started, page_started).await;
         }
-        if is_counted {
+        // The count of a split shard is known only after the results of all nodes are gathered.
+        if is_counted && segment.is_whole_shard() {
             self.lower_acknowledged(shard, unreadable).await;
         }
         true
@@ -341,7 +362,7 @@ impl ObjectMonitor {
     async fn throttle(&self, scan_started: Monotonic, page_started: Monotonic) {
         let now = self.clock().monotonic();
         if now.since(scan_started) > UNTHROTTLED_TIME {
-            let tally = self.state.lock().tally();
+            let tally = self.state.lock().tally().total();
             export(&tally);
             let busy = u64::from(self.catalog.coordinator().replica().pause_millis());
             self.clock().sleep(now.since(page_started) + Duration::from_millis(busy)).await;
@@ -350,7 +371,7 @@ impl ObjectMonitor {
 
     /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
     /// loss is reported again.
-    async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
+    pub(super) async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
         let registry = self.catalog.directory();
         if registry.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
             let lower =

@@ -19,8 +19,38 @@ pub struct ShardTally {
     pub unreadable: u64,
     /// Number of object versions whose data is lost.
     pub lost: u64,
-    /// Whether every replica of the shard is down, so that its objects cannot be counted.
+    /// Whether every replica of the shard, or of one of its ranges, is down, so that some objects
+    /// cannot be counted.
     pub is_offline: bool,
+}
+
+impl ShardTally {
+    /// Adds the counts of other keys of the same shard.
+    pub(super) const fn add(&mut self, other: Self) {
+        self.unreadable = self.unreadable.saturating_add(other.unreadable);
+        self.lost = self.lost.saturating_add(other.lost);
+        self.is_offline |= other.is_offline;
+    }
+
+    /// Merges the counts of another scan of the same keys.
+    pub(super) fn raise_to(&mut self, other: Self) {
+        // An object that one scan found unreadable and the other found lost must be counted only
+        // once.
+        let affected = self.affected().max(other.affected());
+        self.lost = self.lost.max(other.lost);
+        self.unreadable = affected - self.lost;
+        self.is_offline |= other.is_offline;
+    }
+
+    /// Returns the number of object versions that are unreadable or lost.
+    pub(super) const fn affected(self) -> u64 {
+        self.unreadable.saturating_add(self.lost)
+    }
+
+    /// Returns only the lost objects, or `None` if there are none.
+    pub(super) fn only_lost(self) -> Option<Self> {
+        (self.lost > 0).then(|| Self { lost: self.lost, ..Self::default() })
+    }
 }
 
 /// Counts over a set of index shards.
@@ -63,17 +93,21 @@ impl Tally {
         self.degraded == 0 && self.shards.is_empty() && !self.is_partial
     }
 
-    pub(super) fn add_page(&mut self, shard: ShardId, page: &InspectedPage) {
+    /// Adds the totals of a page. Returns its unreadable and lost objects, which the caller assigns
+    /// to a shard or range.
+    pub(super) fn add_page(&mut self, page: &InspectedPage) -> ShardTally {
         self.examined += page.examined;
         self.incomplete_partitions.extend(&page.incomplete_partitions);
+        let mut counts = ShardTally::default();
         for object in &page.at_risk {
             match object.health.availability {
                 Availability::Complete => {}
                 Availability::Degraded => self.degraded += 1,
-                Availability::Unreadable => self.shards.entry(shard).or_default().unreadable += 1,
-                Availability::Lost => self.shards.entry(shard).or_default().lost += 1,
+                Availability::Unreadable => counts.unreadable += 1,
+                Availability::Lost => counts.lost += 1,
             }
         }
+        counts
     }
 
     /// Adds another node's tally. Two nodes that disagree about which members are down may both
@@ -95,22 +129,14 @@ impl Tally {
     fn merge_details(&mut self, other: &Self) {
         self.incomplete_partitions.extend(&other.incomplete_partitions);
         for (shard, theirs) in &other.shards {
-            let mine = self.shards.entry(*shard).or_default();
-            // An object that one scan found unreadable and the other found lost must be counted
-            // only once.
-            let total = |it: &ShardTally| it.unreadable.saturating_add(it.lost);
-            let affected = total(mine).max(total(theirs));
-            mine.lost = mine.lost.max(theirs.lost);
-            mine.unreadable = affected - mine.lost;
-            mine.is_offline |= theirs.is_offline;
+            self.shards.entry(*shard).or_default().raise_to(*theirs);
         }
     }
 
     /// Returns only the lost objects, which is the part of the tally that stays valid after nodes
     /// go down or return.
     pub(super) fn only_lost(&self) -> Self {
-        let lost = self.shards.iter().filter(|(_, shard)| shard.lost > 0);
-        let shards = lost.map(|(id, it)| (*id, ShardTally { lost: it.lost, ..<_>::default() }));
+        let shards = self.shards.iter().filter_map(|(id, it)| Some((*id, it.only_lost()?)));
         Self { shards: shards.collect(), ..Self::unknown() }
     }
 }

@@ -169,8 +169,8 @@ impl Registry {
         updated.await?
     }
 
-    /// Records the loss of each index shard in `partition` if its bucket's replication factor
-    /// satisfies `is_lost`.
+    /// Records the loss of each index shard with rows in `partition` if its bucket's replication
+    /// factor satisfies `is_lost`.
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be written.
@@ -182,8 +182,9 @@ impl Registry {
     ) -> Result<(), ReplicationError> {
         let mut lost = Vec::new();
         for bucket in self.buckets().iter().filter(|bucket| is_lost(usize::from(bucket.n))) {
-            let is_here =
-                |(_, routing): &(ShardId, Bytes)| layout.partition_of(routing) == partition;
+            let is_here = |(_, routing): &(ShardId, Bytes)| {
+                layout.partitions_of_shard(routing).contains(&partition)
+            };
             for (shard, _) in ShardId::all_of(bucket).filter(is_here) {
                 tracing::error!(%partition, bucket = %bucket.name, "partition lost all its replicas");
                 lost.push(shard);

@@ -103,6 +103,12 @@ pub struct ShardSegment {
 }
 
 impl ShardSegment {
+    /// Returns whether the segment contains all keys of its shard.
+    #[must_use]
+    pub fn is_whole_shard(&self) -> bool {
+        self.start.is_empty() && self.end.is_none()
+    }
+
     /// Returns whether the segment contains an object key.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {

@@ -2,9 +2,8 @@
 //! noncurrent versions, aborts incomplete uploads, and moves objects to other storage classes
 //! ([`transitions`](super::transitions)).
 //!
-//! The first live replica of each index shard scans that shard. The node responsible for the first
-//! shard also handles the bucket's uploads. Every action uses the same code path as a client
-//! request.
+//! The first live replica of each [segment](crate::catalog::segments) scans its versions and
+//! uploads. Every action uses the same code path as a client request.
 //!
 //! The *rank* of a version is its [`VersionPosition`]: current, noncurrent, or a delete marker with
 //! no older versions.
@@ -15,14 +14,15 @@
 //! - *A noncurrent version became current, another version became `null`, or a delete marker now
 //!   hides a version.* The deletion checks that the version is the listed one and still has the
 //!   same rank.
-//! - *Two nodes scan one shard because their liveness views differ.* Deletions are idempotent. An
+//! - *Two nodes scan one key because their liveness views or layouts differ.* Deletions are
+//!   idempotent. An
 //!   expired object does not get two delete markers, because the second deletion finds a different
 //!   write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
 //!   its peers (`NodeContext::time_of_day`).
-//! - *A shard has no quorum, or an action fails.* The scan continues with the remaining shards and
-//!   actions, and the next scan retries.
+//! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
+//!   and actions, and the next scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
 //!   at most one deletion.
 //! - *A node crashes during a scan.* The next scan starts from the beginning.
@@ -31,20 +31,21 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::locks::Bypass;
+use crate::catalog::segments::segments_of;
 use crate::catalog::uploads::ListUploads;
 use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
 use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
+use crate::registry::BucketRecord;
 use crate::registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
-use crate::registry::{BucketRecord, shards};
 use crate::replication::{Level, Outcome};
+use crate::ring::ShardSegment;
 use crate::types::{BucketId, Key};
 
 use super::handle::GarbageCollector;
@@ -164,21 +165,17 @@ impl GarbageCollector {
         }
     }
 
-    /// Scans the index shards of a bucket for which this node is responsible.
+    /// Scans the segments of a bucket for which this node is responsible.
     async fn scan_bucket(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
         let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
-        for (number, shard) in shards(&bucket).into_iter().enumerate() {
-            if self.catalog.first_live_replica(&bucket, &shard)?
-                != Some(self.catalog.coordinator.site().node)
-            {
+        let layout = self.catalog.coordinator.layout()?;
+        let me = self.catalog.coordinator.site().node;
+        for segment in segments_of(&layout, &bucket) {
+            if self.catalog.live_replicas(&layout, &bucket, &segment).first() != Some(&me) {
                 continue;
             }
-            let expired = self.expire_versions(&bucket, shard, day).await;
-            let aborted = if number == 0 {
-                self.abort_incomplete_uploads(bucket.id, day).await
-            } else {
-                Ok(())
-            };
+            let expired = self.expire_versions(&bucket, &segment, day).await;
+            let aborted = self.abort_incomplete_uploads(bucket.id, &segment, day).await;
             for error in [expired, aborted].into_iter().filter_map(Result::err) {
                 tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
             }
@@ -196,7 +193,7 @@ impl GarbageCollector {
     async fn expire_versions(
         &self,
         bucket: &BucketRecord,
-        shard: Bytes,
+        segment: &ShardSegment,
         day: Duration,
     ) -> Result<(), CatalogError> {
         let prefix = common_prefix(&bucket.settings.lifecycle).to_owned().into();
@@ -205,8 +202,7 @@ impl GarbageCollector {
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket.id) else { return Ok(()) };
             let now = self.catalog.coordinator.site().time_of_day();
-            let page =
-                self.catalog.list_versions_in(&bucket, vec![shard.clone()], &request).await?;
+            let page = self.catalog.list_versions_in(&bucket, Some(segment), &request).await?;
             let mut ranked = Vec::new();
             for entry in page.entries {
                 if let VersionEntry::Version(version) = entry {
@@ -294,6 +290,7 @@ impl GarbageCollector {
     async fn abort_incomplete_uploads(
         &self,
         bucket: BucketId,
+        segment: &ShardSegment,
         day: Duration,
     ) -> Result<(), CatalogError> {
         let mut request = ListUploads { max: PAGE_ENTRIES, ..ListUploads::default() };
@@ -304,7 +301,7 @@ impl GarbageCollector {
             if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
                 return Ok(());
             }
-            let page = self.catalog.uploads().list(&bucket, &request).await?;
+            let page = self.catalog.uploads().list_in(&bucket, Some(segment), &request).await?;
             let mut failures = Vec::new();
             for upload in page.uploads {
                 let key_and_start = (upload.key.as_str(), upload.initiated);

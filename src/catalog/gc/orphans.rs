@@ -18,6 +18,7 @@
 //! - *The object's replicas are unreachable.* The extent is checked again in the next pass.
 //! - *The object and the extent have different replicas.* The scanner requests the watermark from
 //!   the object's replicas.
+//! - *A partition is split.* The new partition has no progress, so its extents are checked again.
 //! - *A bucket is deleted while it has uploads.* Its extents are checked immediately, because they
 //!   are no longer referenced.
 //! - *This node crashes during a pass.* The progress of each partition is stored only after a
@@ -135,7 +136,7 @@ impl GarbageCollector {
     /// Runs one pass. Returns the time spent reading rows.
     async fn scan_for_orphans(&self) -> Result<Duration, CatalogError> {
         let mut pass = OrphanPass { progress: self.progress()?, ..OrphanPass::default() };
-        let mut from = Some(Vec::new());
+        let (first_layout, mut from) = (self.catalog.coordinator.layout()?, Some(Vec::new()));
         while let Some(start) = from {
             let (rows, next) = self.page_of_extents(start).await?;
             let mut suspects = self.suspects(rows, &mut pass).await?;
@@ -152,6 +153,10 @@ impl GarbageCollector {
             from = next;
         }
         self.delete_purged_orphans(&mut pass).await?;
+        // A partition that was split off during the pass has been checked only in part against its
+        // own watermark. The ranges of a deleted bucket no longer need an entry.
+        pass.watermarks.retain(|partition, _| first_layout.has_partition(*partition));
+        pass.progress.retain(|partition, _| first_layout.has_partition(*partition));
         let read_time = pass.read_time;
         self.store_progress(pass).await.map(|()| read_time)
     }
@@ -296,7 +301,8 @@ impl GarbageCollector {
         if plan.is_owner(self.catalog.coordinator.site().node) {
             return Ok(self.catalog.local_purge_watermark(partition));
         }
-        let request = CatalogRequest::PurgeFloor { partition: partition.as_u32() };
+        let bounds_changes = layout.splits().changes;
+        let request = CatalogRequest::PurgeFloor { partition: partition.as_u32(), bounds_changes };
         let me = self.catalog.coordinator.site().node;
         for replica in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
             // The watermark of any replica is sufficient, so try the next replica on failure.

@@ -21,7 +21,7 @@ use crate::registry::BucketRecord;
 use crate::replication::{
     Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::ring::Partition;
+use crate::ring::{Partition, ShardSegment};
 use crate::types::NodeId;
 
 use super::get::load_manifest;
@@ -43,6 +43,20 @@ pub struct ShardCursor {
     pub is_noncurrent: bool,
     /// The first sort key that was not examined.
     pub from: Bytes,
+}
+
+impl ShardCursor {
+    /// Returns the start of the noncurrent versions, or `None` if none follow this position.
+    fn next_table(&self, bucket: &BucketRecord) -> Option<Self> {
+        let has_versions_left = !self.is_noncurrent && !bucket.versioning.is_never();
+        has_versions_left.then(|| Self { is_noncurrent: true, from: Bytes::new() })
+    }
+
+    /// Returns the position in the shard that follows `segment`, which contains this position.
+    pub(crate) fn after(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Option<Self> {
+        let next_segment = segment.end.clone().map(|from| Self { from, ..self.clone() });
+        next_segment.or_else(|| self.next_table(bucket))
+    }
 }
 
 /// The part of an object that has the least redundancy.
@@ -98,7 +112,7 @@ pub struct InspectedPage {
 /// An error in inspecting a page.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
-    /// Every replica of the shard is down.
+    /// Every replica of the shard, or of one of its ranges, is down.
     #[error("every replica of the index shard is down")]
     NoReplica,
     /// A read failed.
@@ -197,11 +211,36 @@ impl Catalog {
         routing: &Bytes,
         cursor: &ShardCursor,
     ) -> Result<InspectedPage, InspectError> {
-        let metadata = self.metadata_health(bucket, routing)?;
+        let layout = self.coordinator.layout().map_err(CatalogError::from)?;
+        let segment = layout.segment_of_key(routing, &cursor.from);
+        let page = self.inspect_page(bucket, &segment, cursor).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
+    }
+
+    /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
+    pub(crate) async fn inspect_segment(
+        &self,
+        bucket: &BucketRecord,
+        segment: &ShardSegment,
+        cursor: &ShardCursor,
+    ) -> Result<InspectedPage, InspectError> {
+        let page = self.inspect_page(bucket, segment, cursor).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
+    }
+
+    /// Checks one page. The page has no next position if the segment ends in the cursor's table.
+    async fn inspect_page(
+        &self,
+        bucket: &BucketRecord,
+        segment: &ShardSegment,
+        cursor: &ShardCursor,
+    ) -> Result<InspectedPage, InspectError> {
+        let first = (&cursor.from).max(&segment.start);
+        let metadata = self.metadata_health(bucket, &segment.routing, first)?;
         if metadata.available == 0 {
             return Err(InspectError::NoReplica);
         }
-        let (stored, next) = self.list_one_replica(bucket, routing, cursor).await?;
+        let (stored, next) = self.list_one_replica(bucket, segment, cursor).await?;
         let mut page = InspectedPage { examined: stored.len() as u64, next, ..<_>::default() };
         let inspected = self.probe_versions(bucket, stored).await?;
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
@@ -219,14 +258,15 @@ impl Catalog {
         Ok(page)
     }
 
-    /// Returns the availability of the metadata in one shard, at the bucket's consistency level.
+    /// Returns the availability of the metadata of `key`, at the bucket's consistency level.
     fn metadata_health(
         &self,
         bucket: &BucketRecord,
         routing: &Bytes,
+        key: &[u8],
     ) -> Result<PartHealth, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let (partition, n) = (layout.partition_of(routing), usize::from(bucket.n));
+        let (partition, n) = (layout.partition_of_key(routing, key), usize::from(bucket.n));
         let plan = ReplicaPlan::for_partition(&layout, partition, n, bucket.level)?;
         let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
         let count_up = |nodes: &[NodeId]| {
@@ -247,9 +287,10 @@ impl Catalog {
     async fn list_one_replica(
         &self,
         bucket: &BucketRecord,
-        routing: &Bytes,
+        segment: &ShardSegment,
         cursor: &ShardCursor,
     ) -> Result<(Vec<StoredVersion>, Option<ShardCursor>), CatalogError> {
+        let routing = &segment.routing;
         let table = if cursor.is_noncurrent { TableId::Versions } else { TableId::Objects };
         let query = ScanQuery {
             table,
@@ -262,7 +303,7 @@ impl Catalog {
             level: Level::Eventual,
             shown: ScanVisibility::Ordinary,
         };
-        let page = self.coordinator.scan(&query).await?;
+        let page = self.coordinator.scan_within(&query, Some(segment)).await?;
         let mut stored = Vec::with_capacity(page.entries.len());
         for entry in page.entries {
             if let ScanEntry::Row { sort, record } = entry {
@@ -270,14 +311,7 @@ impl Catalog {
                 stored.extend(StoredVersion::decode(row, &record)?);
             }
         }
-        let has_versions_left = !cursor.is_noncurrent && !bucket.versioning.is_never();
-        let next = match page.next {
-            Some(from) => Some(ShardCursor { from, ..cursor.clone() }),
-            None => {
-                has_versions_left.then(|| ShardCursor { is_noncurrent: true, from: Bytes::new() })
-            }
-        };
-        Ok((stored, next))
+        Ok((stored, page.next.map(|from| ShardCursor { from, ..cursor.clone() })))
     }
 
     /// Probes the directly referenced extents of all versions in one batch, and then the extents of

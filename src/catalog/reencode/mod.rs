@@ -1,7 +1,10 @@
 //! The background job that re-encodes stored bodies to match the current form of their storage
 //! class. A form is either replication or a specific erasure code.
 //!
-//! The first live replica of each index shard is responsible for that shard. The job counts the
+//! The job works on [segments](super::segments), and this module calls each of them a shard. A split
+//! replaces a segment with new ones, which are counted from the start.
+//!
+//! The first live replica of each shard is responsible for that shard. The job counts the
 //! shard's bodies that differ from the [policy](super::encoding_policy), rewrites them, and counts
 //! again. It checks a shard when the node starts, when the policy changes, when a record with a
 //! mismatching extent arrives, and once a day.

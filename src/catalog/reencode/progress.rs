@@ -4,17 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 
 use crate::catalog::messages::{CatalogReply, CatalogRequest};
 use crate::catalog::reencode_backlog::WrittenForm;
+use crate::catalog::segments::segments_of;
 use crate::catalog::service::Catalog;
 use crate::membership::Liveness;
 use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::registry::{BucketRecord, call_peer, shards};
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, LayoutVersion};
+use crate::registry::{BucketRecord, call_peer};
+use crate::ring::{Layout, LayoutVersion, ShardSegment};
 use crate::types::{Code, NodeId, ReencodingProgress};
 
 /// The maximum number of wait reasons that one node reports.
@@ -46,15 +45,17 @@ impl Catalog {
     /// Among a shard's replicas that are not declared lost, the first one always selects the shard.
     /// A plan waits for all of these nodes. Differing liveness views therefore never leave a shard
     /// unchecked.
-    pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
-        let is_own = |shard: &Bytes| {
-            let replica_set = ReplicaSet::of(layout, layout.partition_of(shard));
-            let replicas = replica_set.owners(usize::from(bucket.n)).iter().copied();
-            let up = replicas.filter(|node| self.is_node_up(*node));
+    pub(super) fn shards_to_reencode(
+        &self,
+        layout: &Layout,
+        bucket: &BucketRecord,
+    ) -> Vec<ShardSegment> {
+        let is_own = |segment: &ShardSegment| {
+            let up = self.live_replicas(layout, bucket, segment).into_iter();
             up.min_by_key(|node| layout.course().lost.contains(node))
                 == Some(self.coordinator.site().node)
         };
-        shards(bucket).into_iter().filter(is_own).collect()
+        segments_of(layout, bucket).into_iter().filter(is_own).collect()
     }
 
     /// Returns this node's re-encoding progress for `layout`.
@@ -84,9 +85,13 @@ impl Catalog {
             WrittenForm::Part(code) => code.fragments() > nodes,
             WrittenForm::Manifest(_) => false,
         };
-        let is_clear = |shard: Bytes| {
-            let has_new_wide_extent =
-                self.backlog.written.lock().get(&shard).is_some_and(|it| it.iter().any(is_wide));
+        let is_clear = |shard: ShardSegment| {
+            let has_new_wide_extent = self
+                .backlog
+                .written
+                .lock()
+                .get(&shard.routing)
+                .is_some_and(|it| it.iter().any(is_wide));
             let cleared_for = self.backlog.shards.lock().get(&shard).and_then(|it| it.cleared_for);
             !has_new_wide_extent && cleared_for == Some(plan)
         };
@@ -101,10 +106,8 @@ impl Catalog {
         let mut left = self.backlog.census(Some(bucket.id)).pending();
         let Ok(layout) = self.coordinator.layout() else { return left };
         let mut nodes = BTreeSet::new();
-        for shard in shards(bucket) {
-            let replica_set = ReplicaSet::of(&layout, layout.partition_of(&shard));
-            let replicas = replica_set.owners(usize::from(bucket.n)).iter().copied();
-            nodes.extend(replicas.filter(|node| self.is_node_up(*node)));
+        for segment in segments_of(&layout, bucket) {
+            nodes.extend(self.live_replicas(&layout, bucket, &segment));
         }
         nodes.remove(&self.coordinator.site().node);
         let request = CatalogRequest::Reencoding { bucket: bucket.id };

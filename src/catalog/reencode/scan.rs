@@ -20,7 +20,7 @@ use crate::registry::settings::StorageClass;
 use crate::replication::{
     Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::ring::Reassignment;
+use crate::ring::{Reassignment, ShardSegment};
 use crate::types::{ByteCount, Key, UploadId};
 
 /// The number of records per page.
@@ -78,6 +78,8 @@ pub(super) struct ScannedBody {
 pub(super) struct Shard<'a> {
     pub(super) bucket: &'a BucketRecord,
     pub(super) routing: &'a Bytes,
+    /// The keys of the shard that a pass covers.
+    pub(super) segment: &'a ShardSegment,
     pub(super) policy: &'a EncodingPolicy,
     pub(super) level: Level,
 }
@@ -156,7 +158,7 @@ impl Catalog {
             level: shard.level,
             shown: ScanVisibility::Ordinary,
         };
-        let page = self.coordinator.scan(&query).await?;
+        let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?;
         let (mut bodies, mut upload) = (Vec::new(), None);
         let small_max = self.limits.attached_max;
         for entry in page.entries {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
@@ -18,7 +17,7 @@ use crate::membership::facts;
 use crate::registry::BucketRecord;
 use crate::registry::settings::StorageAmount;
 use crate::replication::{Level, Repair, ReplicaSet};
-use crate::ring::{LIST_LENGTH_MAX, Layout};
+use crate::ring::{LIST_LENGTH_MAX, Layout, ShardSegment};
 use crate::types::NodeId;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
@@ -116,7 +115,7 @@ impl Conditions {
 struct Reencoder {
     catalog: Catalog,
     repair: Arc<Repair>,
-    tasks: BTreeMap<Bytes, ShardTask>,
+    tasks: BTreeMap<ShardSegment, ShardTask>,
     conditions: Conditions,
     review_at: Monotonic,
     /// The gossip facts that were published last.
@@ -157,12 +156,12 @@ impl Reencoder {
             self.review(&layout).await;
         }
         let started = self.now();
-        let Some((routing, kind)) = self.most_urgent(started) else {
+        let Some((segment, kind)) = self.most_urgent(started) else {
             return NextStep::after(self.review_at.since(started));
         };
-        let Some(mut task) = self.tasks.remove(&routing) else { return NextStep::now() };
+        let Some(mut task) = self.tasks.remove(&segment) else { return NextStep::now() };
         let mut pass = task.schedule.take_pass(kind, started);
-        let next = Box::pin(self.work(&layout, (&routing, &mut task), &mut pass)).await;
+        let next = Box::pin(self.work(&layout, (&segment, &mut task), &mut pass)).await;
         let now = self.now();
         match &next {
             Ok(None) => task.schedule.end(pass, now),
@@ -177,21 +176,21 @@ impl Reencoder {
         let pause =
             if is_routine { now.since(started).min(PAGE_PAUSE_MAX) } else { Duration::ZERO };
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
-        self.publish_status(&routing, &task);
-        self.tasks.insert(routing, task);
+        self.publish_status(&segment, &task);
+        self.tasks.insert(segment, task);
         NextStep::after(pause + Duration::from_millis(1 + busy)).telling(&next)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts
     /// precede rewrites, so that the total is known early.
-    fn most_urgent(&self, now: Monotonic) -> Option<(Bytes, PassKind)> {
-        let due = self.tasks.iter().filter_map(|(routing, task)| {
+    fn most_urgent(&self, now: Monotonic) -> Option<(ShardSegment, PassKind)> {
+        let due = self.tasks.iter().filter_map(|(segment, task)| {
             let schedule = &task.schedule;
             let kind = schedule.due(now, self.conditions.min_urgency(task).0)?;
             let is_counted = schedule.status.census.is_some();
-            Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), routing, kind))
+            Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), segment, kind))
         });
-        due.min_by_key(|(rank, ..)| *rank).map(|(_, routing, kind)| (routing.clone(), kind))
+        due.min_by_key(|(rank, ..)| *rank).map(|(_, segment, kind)| (segment.clone(), kind))
     }
 
     /// Refreshes the set of shards, their policies and the conditions, and reports the totals.
@@ -206,8 +205,8 @@ impl Reencoder {
         let spent = self.now().since(now).min(REVIEW_INTERVAL / 20);
         self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_INTERVAL);
         let written = std::mem::take(&mut *self.catalog.backlog.written.lock());
-        for (routing, written) in written {
-            let Some(task) = self.tasks.get_mut(&routing) else { continue };
+        for (segment, task) in &mut self.tasks {
+            let Some(written) = written.get(&segment.routing) else { continue };
             if let Some(mismatch) =
                 written.iter().filter_map(|it| classify_written(&task.policy, *it)).max()
             {
@@ -215,8 +214,8 @@ impl Reencoder {
                     .record_write(mismatch, self.catalog.coordinator.site().clock.monotonic());
             }
         }
-        self.catalog.backlog.shards.lock().retain(|routing, _| self.tasks.contains_key(routing));
-        self.tasks.iter().for_each(|(routing, task)| self.publish_status(routing, task));
+        self.catalog.backlog.shards.lock().retain(|segment, _| self.tasks.contains_key(segment));
+        self.tasks.iter().for_each(|(segment, task)| self.publish_status(segment, task));
         self.report();
     }
 
@@ -244,14 +243,14 @@ impl Reencoder {
                 continue;
             }
             let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
-            for routing in self.catalog.shards_to_reencode(layout, &bucket) {
-                let known = before.remove(&routing);
+            for segment in self.catalog.shards_to_reencode(layout, &bucket) {
+                let known = before.remove(&segment);
                 let known =
                     known.filter(|task| task.policy == policy && task.schedule.plan == plan);
                 let schedule =
                     known.map_or_else(|| Schedule::new(plan, now, settle), |task| task.schedule);
                 let (bucket, policy) = (Arc::clone(&bucket), Arc::clone(&policy));
-                self.tasks.insert(routing, ShardTask { bucket, policy, schedule });
+                self.tasks.insert(segment, ShardTask { bucket, policy, schedule });
             }
         }
     }
@@ -277,7 +276,7 @@ impl Reencoder {
     }
 
     /// Publishes the status of a shard to the rest of the node.
-    fn publish_status(&self, routing: &Bytes, task: &ShardTask) {
+    fn publish_status(&self, segment: &ShardSegment, task: &ShardTask) {
         let mut status = task.schedule.status.clone();
         let (min_urgency, reason) = self.conditions.min_urgency(task);
         let is_postponed = |(mismatch, amount): (&Mismatch, &StorageAmount)| {
@@ -288,7 +287,7 @@ impl Reencoder {
         if status.census.iter().flat_map(|census| &census.0).any(is_postponed) {
             status.wait_reason = status.wait_reason.or(reason.map(str::to_owned));
         }
-        self.catalog.backlog.shards.lock().insert(routing.clone(), status);
+        self.catalog.backlog.shards.lock().insert(segment.clone(), status);
     }
 
     /// Updates the metrics and the gossip facts behind the health warnings.
@@ -336,12 +335,13 @@ impl Reencoder {
     async fn work(
         &self,
         layout: &Layout,
-        (routing, task): (&Bytes, &mut ShardTask),
+        (segment, task): (&ShardSegment, &mut ShardTask),
         pass: &mut Pass,
     ) -> Result<Option<Cursor>, CatalogError> {
         let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
-        let level = level_of(layout, routing, task, pass.kind);
-        let shard = Shard { bucket: &bucket, routing, policy: &policy, level };
+        let level = level_of(layout, segment, task, pass.kind);
+        let shard =
+            Shard { bucket: &bucket, routing: &segment.routing, segment, policy: &policy, level };
         let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
         let deadline = self.now() + STEP_MAX;
         for body in bodies {
@@ -449,8 +449,8 @@ fn classify_written(policy: &EncodingPolicy, written: WrittenForm) -> Option<Mis
 /// A plan must not miss a write that only one replica holds, and a revision must not leave a
 /// replica with the old body. Both therefore read all replicas, unless the operator has declared
 /// one of them lost.
-fn level_of(layout: &Layout, routing: &Bytes, task: &ShardTask, kind: PassKind) -> Level {
-    let replica_set = ReplicaSet::of(layout, layout.partition_of(routing));
+fn level_of(layout: &Layout, segment: &ShardSegment, task: &ShardTask, kind: PassKind) -> Level {
+    let replica_set = ReplicaSet::of(layout, segment.partition);
     let replicas = replica_set.owners(usize::from(task.bucket.n));
     let has_lost = replicas.iter().any(|node| layout.course().lost.contains(node));
     let is_strong = task.bucket.level == Level::Strong;

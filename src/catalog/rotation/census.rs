@@ -162,7 +162,10 @@ impl KeyRotation<'_> {
             bucket_of(&row.row.routing).filter(|id| !self.catalog.registry.is_deleted(*id));
         let Some(bucket) = bucket else { return Ok(()) };
         for key in references(row.row.table, &row.record)? {
-            let scope = CountScope { key, bucket, partition: row.partition.as_u32() };
+            // The ranges of one shard are on different nodes, so each needs its own count.
+            let layout = self.catalog.coordinator.layout()?;
+            let partition = row.row.partition_near(&layout, row.partition).as_u32();
+            let scope = CountScope { key, bucket, partition };
             counts.entry(scope).or_default().count_record_of(row.row.table);
         }
         Ok(())

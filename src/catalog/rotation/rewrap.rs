@@ -193,7 +193,8 @@ impl KeyRotation<'_> {
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {
-            let replica_set = ReplicaSet::of(&layout, row.partition);
+            let replica_set =
+                ReplicaSet::of(&layout, row.row.partition_near(&layout, row.partition));
             let replicas = replica_set.owners(usize::from(row.n));
             done.seen += u64::from(replicas.first() == Some(&context.node));
             match result {

@@ -6,9 +6,11 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::records::{PartSummary, UploadSummary};
 use crate::catalog::row_keys::{after_upload, parse_upload_key, uploads_prefix};
 use crate::catalog::rows::UploadRow;
+use crate::catalog::segments::slices_of;
 use crate::codec::decode_format;
-use crate::registry::{BucketRecord, shards};
+use crate::registry::BucketRecord;
 use crate::replication::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
+use crate::ring::ShardSegment;
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
@@ -98,6 +100,16 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         request: &ListUploads,
     ) -> Result<UploadsPage, CatalogError> {
+        self.list_in(bucket, None, request).await
+    }
+
+    /// Works like [`Uploads::list`], but only for `segment` if one is given.
+    pub(in crate::catalog) async fn list_in(
+        self,
+        bucket: &BucketRecord,
+        segment: Option<&ShardSegment>,
+        request: &ListUploads,
+    ) -> Result<UploadsPage, CatalogError> {
         let prefix = uploads_prefix(&request.prefix);
         let mut from = if request.after_key.is_empty() {
             prefix.clone()
@@ -111,7 +123,7 @@ impl Uploads<'_> {
         loop {
             let query = ScanQuery {
                 table: TableId::Uploads,
-                slices: shards(bucket),
+                slices: slices_of(bucket, segment),
                 prefix: prefix.clone(),
                 delimiter: None,
                 from,
@@ -120,7 +132,7 @@ impl Uploads<'_> {
                 level: bucket.level,
                 shown: ScanVisibility::Ordinary,
             };
-            let scanned = self.catalog.coordinator.scan(&query).await?;
+            let scanned = self.catalog.coordinator.scan_within(&query, segment).await?;
             page.served.degraded |= scanned.served.degraded;
             for entry in scanned.entries {
                 let Some(summary) = open_upload(&entry)? else {

@@ -9,10 +9,12 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::rows::{
     VersionName, VersionRow, parse_version_key, versions_of_key, versions_prefix,
 };
+use crate::catalog::segments::slices_of;
 use crate::catalog::service::ReplicationParams;
 use crate::codec::decode_format;
 use crate::registry::BucketRecord;
 use crate::replication::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
+use crate::ring::ShardSegment;
 
 /// The number of rows requested per scan of a single key.
 const PAGE_ROWS: usize = 64;
@@ -20,6 +22,8 @@ const PAGE_ROWS: usize = 64;
 /// A position in the table of noncurrent versions.
 pub(in crate::catalog) struct VersionCursor {
     query: ScanQuery,
+    /// The segment to which the cursor is restricted, if any.
+    segment: Option<ShardSegment>,
     /// The first sort key that has not been read, or `None` if the scan is finished.
     from: Option<Bytes>,
     buffered: VecDeque<(Bytes, VersionRow)>,
@@ -34,14 +38,16 @@ impl VersionCursor {
         Self::new(vec![object.routing.clone()], prefix, replication, PAGE_ROWS)
     }
 
-    /// Creates a cursor over the keys that start with `prefix` in the given index shards.
-    pub(super) fn of_shards(
+    /// Creates a cursor over the keys that start with `prefix`, in `segment` or in the whole bucket.
+    pub(super) fn of_keys(
         bucket: &BucketRecord,
-        slices: Vec<Bytes>,
+        segment: Option<&ShardSegment>,
         prefix: &[u8],
         page: usize,
     ) -> Self {
-        Self::new(slices, versions_prefix(prefix), ReplicationParams::of(bucket), page)
+        let (slices, replication) = (slices_of(bucket, segment), ReplicationParams::of(bucket));
+        let cursor = Self::new(slices, versions_prefix(prefix), replication, page);
+        Self { segment: segment.cloned(), ..cursor }
     }
 
     fn new(slices: Vec<Bytes>, prefix: Bytes, replication: ReplicationParams, max: usize) -> Self {
@@ -56,7 +62,8 @@ impl VersionCursor {
             level: replication.level,
             shown: ScanVisibility::Ordinary,
         };
-        Self { query, from: Some(prefix), buffered: VecDeque::new(), is_degraded: false }
+        let (from, buffered) = (Some(prefix), VecDeque::new());
+        Self { query, segment: None, from, buffered, is_degraded: false }
     }
 
     /// Returns the next version of `key`. Keys must be requested in ascending order.
@@ -90,9 +97,13 @@ impl VersionCursor {
                 let named = sort.as_deref().and_then(parse_version_key).map(|(_, name)| name);
                 return Ok(named.zip(row));
             }
-            let Some(from) = self.from.take() else { return Ok(None) };
+            // An empty page may already have passed the key. The following ranges are then not read
+            // until a later key needs them.
+            let prefix = versions_of_key(key);
+            let has_not_passed = |from: &mut Bytes| *from < prefix || from.starts_with(&prefix);
+            let Some(from) = self.from.take_if(has_not_passed) else { return Ok(None) };
             self.query.from = from.max(start.clone());
-            let page = coordinator.scan(&self.query).await?;
+            let page = coordinator.scan_within(&self.query, self.segment.as_ref()).await?;
             self.is_degraded |= page.served.degraded;
             self.from = page.next;
             for entry in page.entries {

@@ -11,14 +11,16 @@ use crate::catalog::rows::{
     ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
     versions_of_key,
 };
+use crate::catalog::segments::slices_of;
 use crate::catalog::service::Catalog;
 use crate::codec::decode_format;
 use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
 use crate::registry::settings::lifecycle::VersionPosition;
-use crate::registry::{BucketRecord, shards};
 use crate::replication::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };
+use crate::ring::ShardSegment;
 use crate::types::Key;
 
 use super::cursor::VersionCursor;
@@ -126,28 +128,27 @@ impl Catalog {
         bucket: &BucketRecord,
         request: &ListVersions,
     ) -> Result<VersionsPage, CatalogError> {
-        self.list_versions_in(bucket, shards(bucket), request).await
+        self.list_versions_in(bucket, None, request).await
     }
 
-    /// Works like [`Catalog::list_versions`], but only for the given index shards.
+    /// Works like [`Catalog::list_versions`], but only for `segment` if one is given.
     pub(in crate::catalog) async fn list_versions_in(
         &self,
         bucket: &BucketRecord,
-        slices: Vec<Bytes>,
+        segment: Option<&ShardSegment>,
         request: &ListVersions,
     ) -> Result<VersionsPage, CatalogError> {
         let after = request.after_version.map(|version| (request.after_key.clone(), version));
         let start = page_start(&request.prefix, request.delimiter.as_ref(), &request.after_key);
         let mut from = if after.is_some() { request.after_key.clone() } else { start };
-        let rows =
-            || VersionCursor::of_shards(bucket, slices.clone(), &request.prefix, request.max);
+        let rows = || VersionCursor::of_keys(bucket, segment, &request.prefix, request.max);
         let served = ServiceLevel { level: bucket.level, degraded: false };
         let page = VersionsPage { entries: Vec::new(), next: None, served };
         let mut builder = PageBuilder { page, max: request.max, rows: rows(), after };
         loop {
             let query = ScanQuery {
                 table: TableId::Objects,
-                slices: slices.clone(),
+                slices: slices_of(bucket, segment),
                 prefix: request.prefix.clone(),
                 delimiter: request.delimiter.clone(),
                 from,
@@ -156,7 +157,7 @@ impl Catalog {
                 level: bucket.level,
                 shown: ScanVisibility::All,
             };
-            let object_rows = self.coordinator.scan(&query).await?;
+            let object_rows = self.coordinator.scan_within(&query, segment).await?;
             // Restart the cursor. Version rows that were read before these object records may lack
             // the versions that became noncurrent between the two reads.
             builder.rows = rows();

@@ -19,6 +19,7 @@ use crate::replication::replica::message::ReadDetail;
 use crate::replication::replica::mode::{ReplicationMode, era_of};
 use crate::replication::replica::row_format::record_in;
 use crate::replication::replica::row_key::RowKey;
+use crate::ring::ShardSegment;
 
 use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
 use super::state::PaxosState;
@@ -177,6 +178,19 @@ impl Coordinator {
     /// Returns [`ReplicationError::Unavailable`] if a slice cannot be read from a quorum.
     pub async fn scan(&self, query: &ScanQuery) -> Result<ScanPage, ReplicationError> {
         self.quorum.scan(query, self).await
+    }
+
+    /// Works like [`Coordinator::scan`], but returns only the rows in `segment` if one is given. The
+    /// segment must belong to the query's only slice.
+    pub(crate) async fn scan_within(
+        &self,
+        query: &ScanQuery,
+        segment: Option<&ShardSegment>,
+    ) -> Result<ScanPage, ReplicationError> {
+        match segment {
+            Some(segment) => self.quorum.scan_segment(query, segment, self).await,
+            None => self.scan(query).await,
+        }
     }
 }
 

@@ -81,13 +81,16 @@ impl Level {
     }
 
     /// Returns the level for a row that has `replicas` replicas although its replication factor is
-    /// `n`. Explicit quorum sizes grow in proportion, so that quorums that overlap at `n` replicas
-    /// still overlap. A quorum of one stays one, because it overlaps only with all replicas.
+    /// `n`. Explicit quorum sizes grow just enough that quorums that overlap at `n` replicas still
+    /// overlap: one stays one, all stays all, and a majority of three stays a majority.
     #[must_use]
     pub fn widened(self, n: usize, replicas: usize) -> Self {
-        let scale = |size: u8| match size {
-            1 => 1,
-            _ => u8::try_from((usize::from(size) * replicas).div_ceil(n.max(1))).unwrap_or(u8::MAX),
+        let scale = |size: u8| {
+            let scaled = match n {
+                0 | 1 => majority(replicas),
+                _ => 1 + (usize::from(size.saturating_sub(1)) * (replicas - 1)).div_ceil(n - 1),
+            };
+            u8::try_from(scaled).unwrap_or(u8::MAX)
         };
         match self {
             Self::Numbers { r, w } if replicas > n => Self::Numbers { r: scale(r), w: scale(w) },
@@ -191,6 +194,17 @@ mod tests {
 
         assert_eq!((level.reads(3), level.writes(3)), (3, 2));
         assert_eq!((level.reads(1), level.writes(1)), (1, 1));
+    }
+
+    #[test]
+    fn explicit_quorums_that_overlap_still_overlap_at_more_replicas() {
+        for (n, replicas) in (1..=9).flat_map(|n| (n..=9).map(move |replicas| (n, replicas))) {
+            for (r, w) in (1..=n).map(|r| (r, n + 1 - r)) {
+                let level = Level::Numbers { r, w }.widened(n.into(), replicas.into());
+                assert!(level.overlaps(replicas.into()), "r={r},w={w} of {n} at {replicas}");
+            }
+        }
+        assert_eq!(Level::Numbers { r: 1, w: 2 }.widened(3, 9), Level::Numbers { r: 1, w: 5 });
     }
 
     #[test]

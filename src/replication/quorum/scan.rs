@@ -18,13 +18,14 @@ use crate::membership::Liveness;
 use crate::replication::quorum::level::{Level, ServiceLevel};
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::key_intervals::sort_intervals;
 use crate::replication::replica::message::{
     ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest, ScanVisibility, SliceRequest,
 };
 use crate::replication::replica::row_key::{RowKey, partition_in};
 use crate::replication::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices};
 use crate::replication::replica::table::TableId;
-use crate::ring::{Epoch, Layout};
+use crate::ring::{Epoch, Layout, ShardSegment};
 use crate::store::next_prefix;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
@@ -176,6 +177,8 @@ pub(super) struct PageScan<'a> {
     pub(super) coordinator: &'a QuorumCoordinator,
     pub(super) query: &'a ScanQuery,
     pub(super) rows: &'a dyn RowReader,
+    /// The sort key before which the scan ends.
+    pub(super) until: Option<&'a Bytes>,
 }
 
 impl QuorumCoordinator {
@@ -188,9 +191,48 @@ impl QuorumCoordinator {
         query: &ScanQuery,
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
+        self.scan_until(query, None, rows).await
+    }
+
+    /// Scans one page of the rows in `segment`, which must belong to the query's only slice. The
+    /// scan contacts only the replicas of those rows, even if the segment has since been split.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] if the rows cannot be read from a quorum.
+    pub(in crate::replication) async fn scan_segment(
+        &self,
+        query: &ScanQuery,
+        segment: &ShardSegment,
+        rows: &dyn RowReader,
+    ) -> Result<ScanPage, ReplicationError> {
+        if segment.is_whole_shard() {
+            return self.scan(query, rows).await;
+        }
+        let first = (&query.from).max(&query.prefix);
+        let mut intervals = sort_intervals(segment, query.table)
+            .map(|(start, end)| (start.max(first.clone()), end))
+            .filter(|(from, end)| {
+                from.starts_with(&query.prefix) && end.as_ref().is_none_or(|end| from < end)
+            });
+        let Some((from, until)) = intervals.next() else {
+            let served = ServiceLevel { level: query.level, degraded: false };
+            return Ok(ScanPage { entries: Vec::new(), next: None, served });
+        };
+        let following = intervals.next().map(|(from, _)| from);
+        let query = ScanQuery { from, ..query.clone() };
+        let page = self.scan_until(&query, until.as_ref(), rows).await?;
+        Ok(ScanPage { next: page.next.or(following), ..page })
+    }
+
+    async fn scan_until(
+        &self,
+        query: &ScanQuery,
+        until: Option<&Bytes>,
+        rows: &dyn RowReader,
+    ) -> Result<ScanPage, ReplicationError> {
         let mut retry = self.new_retry_state();
         loop {
-            let page = PageScan { coordinator: self, query, rows }.page().await;
+            let page = PageScan { coordinator: self, query, rows, until }.page().await;
             let is_unavailable = matches!(page, Err(ReplicationError::Unavailable { .. }));
             if !is_unavailable || !self.should_retry(&mut retry).await {
                 return page;
@@ -228,6 +270,9 @@ impl PageScan<'_> {
                 self.follow_ranges(&layout, &mut slices[index])?;
             }
             served.degraded |= self.extend(&mut slices, &behind, limit).await?;
+            if let Some(until) = self.until {
+                slices.iter_mut().for_each(|slice| slice.progress.end_at(until));
+            }
         }
         let progress = slices.into_iter().map(|slice| slice.progress).collect();
         Ok(page(progress, query.max, served))

@@ -66,6 +66,12 @@ impl SliceProgress {
         self.from = skip_prefix(bound, prefix_end);
     }
 
+    /// Drops the entries at or after `end`, and finishes the slice if its scan has reached `end`.
+    pub(super) fn end_at(&mut self, end: &Bytes) {
+        self.ready.retain(|entry| entry.position() < end);
+        self.from.take_if(|from| *from >= *end);
+    }
+
     /// Returns the number of entries at or after `bound`.
     fn ahead(&self, bound: &Bytes) -> usize {
         self.ready.len() - self.ready.partition_point(|entry| entry.position() < bound)

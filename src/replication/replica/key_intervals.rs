@@ -42,6 +42,19 @@ pub(in crate::replication) fn end_of_segment(
     }
 }
 
+/// Returns the intervals of sort keys that a segment covers in an index table, in order. Each has
+/// its first key and the first key after it.
+pub(in crate::replication) fn sort_intervals(
+    segment: &ShardSegment,
+    table: TableId,
+) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + '_ {
+    sort_prefixes(table).iter().map(|kind| {
+        let end = segment.end.as_ref().map(|end| [*kind, &end[..]].concat());
+        let end = end.or_else(|| next_prefix(kind));
+        ([*kind, &segment.start[..]].concat().into(), end.map(Bytes::from))
+    })
+}
+
 /// The sorted, disjoint intervals of keys that a partition stores in one table. The keys consist of
 /// the routing key and the sort key.
 #[derive(Clone, Debug, PartialEq, Eq)]

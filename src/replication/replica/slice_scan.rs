@@ -5,10 +5,11 @@ use std::sync::LazyLock;
 use bytes::{Bytes, BytesMut};
 
 use crate::env::metrics;
-use crate::ring::Partition;
+use crate::ring::{Partition, ShardSegment};
 use crate::store::{KeyRange, Rows, ScanCache, StoreError, Visit};
 
 use super::digest::digest_of;
+use super::key_intervals::{KeyIntervals, scan_ranges};
 use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest, ScanVisibility, SliceRequest};
 use super::row_format::{RowFlags, record_in};
@@ -108,10 +109,31 @@ impl Replica {
         visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
     ) -> Result<T, StoreError> {
         let prefix = stored_key(partition, &routing, b"").to_vec();
-        let (sort_offset, range) = (prefix.len(), KeyRange::prefix(prefix));
+        self.fold_ranges(table, prefix.len(), vec![KeyRange::prefix(prefix)], visit).await
+    }
+
+    /// Works like [`Replica::fold_slice_rows`] for one segment of an index shard.
+    pub(crate) async fn fold_segment<T: Default + Send + 'static>(
+        &self,
+        table: TableId,
+        segment: &ShardSegment,
+        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let sort_offset = stored_key(segment.partition, &segment.routing, b"").len();
+        let ranges = KeyIntervals::of_segment(segment, table).stored_ranges(b"");
+        self.fold_ranges(table, sort_offset, ranges, visit).await
+    }
+
+    async fn fold_ranges<T: Default + Send + 'static>(
+        &self,
+        table: TableId,
+        sort_offset: usize,
+        ranges: Vec<KeyRange>,
+        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
+    ) -> Result<T, StoreError> {
         let folded = self.rows().scan_with(move |meta| {
             let mut all = T::default();
-            meta.scan(table.family(), &range, &mut |key, value| {
+            scan_ranges(meta, table.family(), &ranges, &mut |key, value| {
                 if RowFlags::of(value).presence != Presence::Deleted {
                     visit(&mut all, key.get(sort_offset..).unwrap_or_default(), record_in(value));
                 }
