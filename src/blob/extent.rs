@@ -135,8 +135,8 @@ pub struct BlobWriteParams {
     pub n: usize,
     /// The consistency level, which sets the write quorum and whether fallback nodes may be used.
     pub level: Level,
-    /// The erasure code to use instead of replication. Data that does not fill one stripe is still
-    /// replicated.
+    /// The erasure code to use instead of replication. A body that does not fill one stripe is
+    /// still replicated.
     pub code: Option<Code>,
 }
 

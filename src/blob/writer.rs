@@ -51,6 +51,8 @@ pub struct BlobWriter {
     pending: BytesMut,
     /// The first chunks of the next extent, buffered until it is known whether they fill a stripe.
     first_chunks: Vec<Bytes>,
+    /// Whether an extent is erasure-coded even if it does not fill a stripe.
+    codes_short_extents: bool,
     current: Option<ExtentWrite>,
     sealing: Vec<ExtentWrite>,
     written: Vec<ExtentRef>,
@@ -70,11 +72,21 @@ impl BlobWriter {
             params,
             pending: BytesMut::new(),
             first_chunks: Vec::new(),
+            codes_short_extents: false,
             current: None,
             sealing: Vec::new(),
             written: Vec::new(),
             incomplete: BTreeSet::new(),
         }
+    }
+
+    /// Makes the writer erasure-code data that does not fill a stripe. Use this for a piece of a
+    /// larger body, which would otherwise survive fewer failures than the rest. Some fragments of
+    /// such an extent are empty.
+    #[must_use]
+    pub(crate) const fn coding_short_extents(mut self) -> Self {
+        self.codes_short_extents = true;
+        self
     }
 
     /// Appends data to the body, and waits while the replicas' queues are full.
@@ -184,10 +196,10 @@ impl BlobWriter {
     /// Starts an extent with the buffered chunks.
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first_chunks = std::mem::take(&mut self.first_chunks);
-        let code = self
-            .params
-            .code
-            .filter(|_| StripeEncoder::has_enough_chunks(&self.params, first_chunks.len()));
+        let fills_stripe = StripeEncoder::has_enough_chunks(&self.params, first_chunks.len());
+        let code = self.params.code.filter(|_| fills_stripe || self.codes_short_extents);
+        // The last extent of a long body must survive as many failures as the others.
+        self.codes_short_extents = true;
         let write = self.current.insert(ExtentWrite::open(&self.context, &self.params, code)?);
         for chunk in first_chunks {
             write.send_chunk(chunk).await?;

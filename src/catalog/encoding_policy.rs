@@ -31,6 +31,13 @@ pub(super) fn default_code(
     codes.find(|code| code.parity() + 1 >= n && is_safe(*code))
 }
 
+/// Returns the code for the manifest that lists `extents`: among their codes that `fits` accepts, the
+/// one that survives the most failures. Losing the manifest would lose all the extents.
+pub(super) fn manifest_code(extents: &[ExtentRef], fits: impl Fn(Code) -> bool) -> Option<Code> {
+    let codes = extents.iter().filter_map(|extent| extent.code).filter(|code| fits(*code));
+    codes.max_by_key(|code| (code.parity(), std::cmp::Reverse(code.data())))
+}
+
 /// The way in which a stored extent differs from its storage class. Later variants are more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mismatch {
@@ -57,6 +64,15 @@ impl ExtentForm {
     pub(super) fn of(extent: &ExtentRef) -> Self {
         let chunks = extent.length.div_ceil(CHUNK_BYTES as u64).min(u64::from(Code::DATA_MAX));
         Self { code: extent.code, chunks }
+    }
+
+    /// Returns the form of one of a body's `count` extents. In a body with several extents, a short
+    /// extent counts as long, because losing it would lose the whole object.
+    pub(super) fn in_body(extent: &ExtentRef, count: usize) -> Self {
+        match count {
+            0 | 1 => Self::of(extent),
+            _ => Self { code: extent.code, chunks: u64::from(Code::DATA_MAX) },
+        }
     }
 }
 
@@ -138,6 +154,20 @@ impl EncodingPolicy {
         self.code(class).filter(|code| form.chunks >= code.data() as u64)
     }
 
+    /// Returns how an extent of the manifest that lists `extents` differs from [`manifest_code`].
+    pub(super) fn classify_manifest(
+        &self,
+        manifest: &ExtentRef,
+        extents: &[ExtentRef],
+    ) -> Option<Mismatch> {
+        match manifest.code {
+            Some(code) if !self.fits(code) => Some(Mismatch::TooWide),
+            code => {
+                (code != manifest_code(extents, |it| self.fits(it))).then_some(Mismatch::Outdated)
+            }
+        }
+    }
+
     /// Returns how an extent differs from `class`, or `None` if it does not need re-encoding.
     pub(super) fn classify(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
         let scope = self.rules.get(&class)?.scope;
@@ -147,6 +177,8 @@ impl EncodingPolicy {
             (_, ReencodeScope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
             _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
             (Some(code), ReencodeScope::Suitable) if code.parity() + 1 >= self.replicas => None,
+            // The only part of a multipart upload is erasure-coded even if it is short.
+            (Some(code), _) if Some(code) == self.code(class) => None,
             _ => (form.code != self.destination(class, form)).then_some(Mismatch::Outdated),
         }
     }

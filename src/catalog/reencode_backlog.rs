@@ -96,7 +96,7 @@ impl ReencodeBacklog {
             BodyLocation::Inline { .. } | BodyLocation::Attached(_) => {}
             BodyLocation::Manifest(_) => self.record(shard, [WrittenForm::Manifest(object.class)]),
             BodyLocation::Extents(extents) => {
-                let forms = extents.iter().map(ExtentForm::of);
+                let forms = extents.iter().map(|it| ExtentForm::in_body(it, extents.len()));
                 self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));
             }
         }

@@ -1,11 +1,14 @@
 //! Storage of request bodies. A body is read to its end and stored inline or as extents,
 //! depending on its size, before any record references it.
 
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 
-use crate::blob::{BlobWriteParams, ExtentRef};
+use crate::blob::{BlobWriteParams, BlobWriter, ExtentRef};
 use crate::catalog::body::{BodySource, VerifiedBody, is_small_body};
 use crate::catalog::checksum::Checksum;
+use crate::catalog::encoding_policy::manifest_code;
 use crate::catalog::encryption::{BodyKey, Encryption};
 use crate::catalog::error::CatalogError;
 use crate::catalog::row_keys::{object_name, object_row};
@@ -15,6 +18,7 @@ use crate::causality::HybridTime;
 use crate::codec::{Crc32c, encode_message};
 use crate::registry::BucketRecord;
 use crate::registry::settings::StorageClass;
+use crate::ring::Layout;
 use crate::types::Key;
 
 use super::get::load_manifest;
@@ -22,6 +26,10 @@ use super::get::load_manifest;
 /// The maximum number of extents listed directly in an object record. A longer list is stored as a
 /// manifest.
 const EXTENTS_IN_RECORD_MAX: usize = 64;
+
+/// The largest body of an erasure-coded class that is stored inline if its record has more replicas
+/// than the replication factor. Each of those replicas would store the body.
+const WIDE_INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// A stored body that no record references yet.
 pub(in crate::catalog) struct StoredBody {
@@ -139,7 +147,7 @@ impl Catalog {
         let verified = body.verify()?;
         let (size, body_cipher) = (buffer.len(), self.body_cipher(encryption)?);
         let data = body_cipher.whole(buffer.whole())?;
-        if size <= self.limits.inline_max.as_usize() {
+        if self.is_inlined(size, &params) {
             let length = u32::try_from(data.len()).map_err(|_| CatalogError::Internal {
                 reason: "the inline body is too long".into(),
             })?;
@@ -151,19 +159,53 @@ impl Catalog {
         body_cipher.stored((location, Bytes::new()), size as u64, verified)
     }
 
+    /// Returns whether a body of `size` bytes is stored with its object record.
+    fn is_inlined(&self, size: usize, params: &BlobWriteParams) -> bool {
+        let is_widened = |layout: Arc<Layout>| {
+            let shard = layout.splits().shard(&params.object.routing);
+            shard.is_some_and(|shard| usize::from(shard.wanted_replicas) > params.n)
+        };
+        size <= self.limits.inline_max.as_usize()
+            && (size <= WIDE_INLINE_BYTES_MAX
+                || params.code.is_none()
+                || !self.coordinator.layout().is_ok_and(is_widened))
+    }
+
+    /// Stores the body of a part. A short part is erasure-coded like the rest of its object.
+    pub(in crate::catalog) async fn stream_part(
+        &self,
+        params: BlobWriteParams,
+        body: &mut dyn BodySource,
+        encryption: Option<Box<Encryption>>,
+    ) -> Result<StoredBody, CatalogError> {
+        let params = self.with_registered_code(params).await;
+        let writer = self.blobs.writer(params.clone()).coding_short_extents();
+        self.stream_into((writer, params), Vec::new(), body, encryption).await
+    }
+
     /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
     /// `buffered` holds the pieces that were already read from `body`.
-    pub(in crate::catalog) async fn stream_body(
+    async fn stream_body(
         &self,
         params: BlobWriteParams,
         buffered: Vec<Bytes>,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
+        let params = self.with_registered_code(params).await;
+        let writer = self.blobs.writer(params.clone());
+        self.stream_into((writer, params), buffered, body, encryption).await
+    }
+
+    async fn stream_into(
+        &self,
+        (mut writer, params): (BlobWriter, BlobWriteParams),
+        buffered: Vec<Bytes>,
+        body: &mut dyn BodySource,
+        encryption: Option<Box<Encryption>>,
+    ) -> Result<StoredBody, CatalogError> {
         let body_cipher = self.body_cipher(encryption)?;
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
-        let params = self.with_registered_code(params).await;
-        let mut writer = self.blobs.writer(params.clone());
         let (mut size, mut buffered) = (0u64, buffered.into_iter());
         loop {
             let next = match buffered.next() {
@@ -202,9 +244,10 @@ impl Catalog {
         if extents.len() <= EXTENTS_IN_RECORD_MAX {
             return Ok(BodyLocation::Extents(extents));
         }
-        // Losing the manifest loses the whole object, so it is always replicated and never
-        // erasure-coded.
-        let mut writer = self.blobs.writer(BlobWriteParams { code: None, ..params });
+        let nodes = self.coordinator.layout()?.target().storage_nodes();
+        let code = manifest_code(&extents, |code| code.fragments() <= nodes);
+        let mut writer =
+            self.blobs.writer(BlobWriteParams { code, ..params }).coding_short_extents();
         writer.push(encode_message(&extents)?.into()).await?;
         Ok(BodyLocation::Manifest(writer.finish().await?))
     }

@@ -54,11 +54,11 @@ pub(in crate::catalog) struct VersionTarget<'a> {
     pub(in crate::catalog) version: Option<VersionId>,
 }
 
-/// Returns whether an extent must be rewritten for a class that uses `code`. Extents shorter than
-/// one stripe are not erasure-coded.
-fn needs_rewrite(extent: &ExtentRef, code: Option<Code>) -> bool {
+/// Returns whether one of a body's `count` extents must be rewritten for a class that uses `code`. A
+/// body that is shorter than one stripe is not erasure-coded.
+fn needs_rewrite(extent: &ExtentRef, count: usize, code: Option<Code>) -> bool {
     let is_long = |code: Code| extent.length.div_ceil(CHUNK_BYTES as u64) >= code.data() as u64;
-    extent.code != code && code.is_none_or(is_long)
+    extent.code != code && (count > 1 || code.is_none_or(is_long))
 }
 
 fn unavailable_error(reason: &str) -> CatalogError {
@@ -105,7 +105,7 @@ impl Catalog {
                 false => self.extents_of(bucket, &found.object.body).await?,
             };
             let moved = self.rewrite_batch(&params, &mut extents, code).await?;
-            let is_last = !extents.iter().any(|extent| needs_rewrite(extent, code));
+            let is_last = !extents.iter().any(|extent| needs_rewrite(extent, extents.len(), code));
             let body = match moved {
                 true => self.body_location(params, extents).await?,
                 false => found.object.body.clone(),
@@ -137,9 +137,9 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         let clock = Arc::clone(&self.coordinator.site().clock);
         let deadline = deadline_in(&*clock, BATCH_TIME_MAX);
-        let mut moved = false;
+        let (count, mut moved) = (extents.len(), false);
         for extent in extents {
-            if !needs_rewrite(extent, code) {
+            if !needs_rewrite(extent, count, code) {
                 continue;
             }
             if moved && clock.monotonic() >= deadline {
@@ -165,7 +165,7 @@ impl Catalog {
     ) -> Result<ExtentRef, CatalogError> {
         let params = self.with_registered_code(params).await;
         let n = params.n;
-        let mut writer = self.blobs.writer(params.clone());
+        let mut writer = self.blobs.writer(params.clone()).coding_short_extents();
         let mut old = self.blobs.reader().read(&[extent], n, 0..extent.length);
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;

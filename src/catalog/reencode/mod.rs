@@ -38,6 +38,7 @@
 //!   shrinking plan unless all remaining nodes confirm that too few fragments exist to reconstruct
 //!   it.
 
+mod manifests;
 mod progress;
 mod rewrite;
 mod scan;

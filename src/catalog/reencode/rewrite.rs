@@ -63,12 +63,19 @@ impl Catalog {
             level: Level::Strict,
             ..extent_write_params(shard.bucket, &body.key, started_at)
         };
-        let mut extents = self.extents_of(shard.bucket, &body.location).await?;
-        let rewritten = self.copy_batch(shard, (&body, &params), &mut extents, permit).await?;
-        if rewritten.amount.bytes == 0 {
-            return Ok(rewritten);
-        }
-        let location = self.body_location(params, extents).await?;
+        let copied = Box::pin(self.copy_manifest(shard, (&body, &params), permit)).await?;
+        let (rewritten, location) = match copied {
+            Some(copied) => copied,
+            None => {
+                let mut extents = self.extents_of(shard.bucket, &body.location).await?;
+                let rewritten =
+                    self.copy_batch(shard, (&body, &params), &mut extents, permit).await?;
+                if rewritten.amount.bytes == 0 {
+                    return Ok(rewritten);
+                }
+                (rewritten, self.body_location(params, extents).await?)
+            }
+        };
         probe::crash_point("body re-encoded, record not changed");
         match self.replace_body(shard, &body, location, started_at).await {
             Ok(()) => {
@@ -96,9 +103,9 @@ impl Catalog {
     ) -> Result<RewriteResult, CatalogError> {
         let clock = &*self.coordinator.site().clock;
         let deadline = deadline_in(clock, BATCH_MAX);
-        let (mut copied, mut failure) = (0, None);
+        let (count, mut copied, mut failure) = (extents.len(), 0, None);
         for extent in extents {
-            let form = ExtentForm::of(extent);
+            let form = ExtentForm::in_body(extent, count);
             let mismatch = shard.policy.classify(body.class, form);
             let Some(mismatch) = mismatch.filter(|it| *it >= permit.min_urgency) else { continue };
             if copied > 0 && clock.monotonic() >= deadline {
@@ -137,7 +144,7 @@ impl Catalog {
     }
 
     /// Copies one extent, then pauses to leave disk and network capacity for clients.
-    async fn copy_paced(
+    pub(super) async fn copy_paced(
         &self,
         params: BlobWriteParams,
         extent: ExtentRef,

@@ -275,7 +275,7 @@ impl Catalog {
         }
     }
 
-    async fn classify_extents(
+    pub(super) async fn classify_extents(
         &self,
         shard: Shard<'_>,
         body: &ScannedBody,
@@ -287,6 +287,7 @@ impl Catalog {
         // A lifecycle transition encodes a large object in several commits, and changes its class
         // with the last one.
         let may_be_in_transition = extents.len() > 1;
+        let form_of = |extent: &ExtentRef| ExtentForm::in_body(extent, extents.len());
         let is_transitioned = |extent: &ExtentRef| {
             let rules = shard.bucket.settings.lifecycle.iter();
             let mut targets = rules.flat_map(|rule| {
@@ -295,15 +296,20 @@ impl Catalog {
             });
             may_be_in_transition
                 && extent.code.is_some()
-                && targets
-                    .any(|class| shard.policy.classify(class, ExtentForm::of(extent)).is_none())
+                && targets.any(|class| shard.policy.classify(class, form_of(extent)).is_none())
         };
         let classify = |extent: ExtentRef| {
-            let mismatch = shard.policy.classify(body.class, ExtentForm::of(&extent))?;
+            let mismatch = shard.policy.classify(body.class, form_of(&extent))?;
             (mismatch != Mismatch::Outdated || !is_transitioned(&extent))
                 .then_some((mismatch, extent))
         };
-        Ok(extents.into_iter().filter_map(classify).collect())
+        let mut found: Vec<_> = extents.iter().copied().filter_map(classify).collect();
+        if let BodyLocation::Manifest(manifest) = &body.location {
+            let classify =
+                |it: &ExtentRef| Some((shard.policy.classify_manifest(it, &extents)?, *it));
+            found.extend(manifest.iter().filter_map(classify));
+        }
+        Ok(found)
     }
 
     /// Returns whether too few fragments of `extent` exist. Every node must confirm this, except

@@ -238,7 +238,7 @@ impl Uploads<'_> {
         let params =
             self.catalog.extent_write_params_for_class(class, bucket, &open.key, started_at)?;
         let encryption = open.object.encryption.clone();
-        let body = self.catalog.stream_body(params, Vec::new(), body, encryption).await?;
+        let body = self.catalog.stream_part(params, body, encryption).await?;
         Ok(UncommittedPart { body, started_at })
     }
 
