@@ -443,6 +443,21 @@ pub const TABLE: &[Entry] = &[
         "I11: objects return 404 but the status does not report DATA_LOST",
     ),
     test(
+        Mutation::UsageFromIncompleteReplica,
+        ("catalog", "ranges::usage_quotas_and_listings_cover_ranges_that_split_and_move"),
+        1,
+        "the usage of a bucket omits the ranges of a replica that is catching up",
+    ),
+    test(
+        Mutation::ShortExtentReplicated,
+        (
+            "catalog",
+            "wide_buckets::a_bucket_with_4_plus_2_is_fully_available_with_two_of_six_nodes_down",
+        ),
+        1,
+        "the last part of an erasure-coded object has only three replicas",
+    ),
+    test(
         Mutation::GarbageCounts,
         ("health", "unreferenced_fragments_raise_no_alarm_and_do_not_delay_a_rebalance"),
         2,

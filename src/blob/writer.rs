@@ -26,6 +26,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::StreamExt;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::replication::ReplicationError;
 use crate::types::ExtentId;
 
@@ -197,7 +198,8 @@ impl BlobWriter {
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first_chunks = std::mem::take(&mut self.first_chunks);
         let fills_stripe = StripeEncoder::has_enough_chunks(&self.params, first_chunks.len());
-        let code = self.params.code.filter(|_| fills_stripe || self.codes_short_extents);
+        let codes_short = self.codes_short_extents && !is_planted(Mutation::ShortExtentReplicated);
+        let code = self.params.code.filter(|_| fills_stripe || codes_short);
         // The last extent of a long body must survive as many failures as the others.
         self.codes_short_extents = true;
         let write = self.current.insert(ExtentWrite::open(&self.context, &self.params, code)?);

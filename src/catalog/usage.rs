@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::codec::decode_format;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::registry::settings::{OpenUploads, StorageAmount, Usage};
 use crate::replication::{Coordinator, Record, ReplicaSet, ReplicationError, TableId};
@@ -100,7 +101,8 @@ impl CountedKeys {
             let ShardSegment { partition, end, .. } = layout.segment_of_key(&self.routing, &key);
             let replica_set = ReplicaSet::of(&layout, partition);
             if !replica_set.is_owner(coordinator.site().node, usize::from(self.n))
-                || coordinator.is_rebuilding(partition)
+                || (coordinator.is_rebuilding(partition)
+                    && !is_planted(Mutation::UsageFromIncompleteReplica))
             {
                 return false;
             }

@@ -187,6 +187,10 @@ mutations! {
     OutIsForgotten = "out-is-forgotten",
     /// A wiped replica counts again without the data of a previous replica that is marked out.
     RebuildIgnoresOut = "rebuild-ignores-out",
+    /// A replica that has not caught up reports its usage count.
+    UsageFromIncompleteReplica = "usage-from-incomplete-replica",
+    /// A manifest or a short extent of an erasure-coded object is replicated.
+    ShortExtentReplicated = "short-extent-replicated",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -3,8 +3,10 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod ranges;
 mod request_costs;
 mod small_bodies;
+mod wide_buckets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
