@@ -19,6 +19,8 @@ TEST_ARGS ?=
 MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
+METADATA_ARGS ?=
+PLACEMENT_ARGS ?=
 ARCHITECTURES ?=
 
 # All development targets share one build configuration, so that nothing is compiled twice: a prebuilt RocksDB (unless
@@ -34,6 +36,7 @@ CLUSTER := scripts/local-cluster.sh
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
+	benchmark-metadata benchmark-placement \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -109,7 +112,7 @@ node-kill: ## Kill one local node with SIGKILL to simulate a crash (I=2)
 node-start: ## Restart one stopped local node (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
@@ -122,6 +125,15 @@ benchmark-ageing: release fault-deps ## Compare a new store with one that holds 
 
 benchmark-kept: release ## Compare replication, erasure coding and encryption on six local nodes
 	benchmarks/kept-benchmark.sh
+
+# The quorate binary also limits the system allocator to two arenas.
+benchmark-metadata: deps ## Measure one metadata store with 50 million rows; needs 7 GB (METADATA_ARGS="--objects 1000000")
+	@$(BUILD) build --release --locked --workspace --example metadata-benchmark $(FEATURES)
+	data=$$(mktemp -d .local-metadata.XXXXXX) && trap 'rm -rf "$$data"' EXIT && \
+		MALLOC_ARENA_MAX=2 $(CARGO_TARGET_DIR)/release/examples/metadata-benchmark --data "$$data" $(METADATA_ARGS)
+
+benchmark-placement: release fault-deps ## Measure how evenly one bucket fills 6, 12 and 14 local nodes (PLACEMENT_ARGS="--nodes 9")
+	benchmarks/placement.py $(PLACEMENT_ARGS)
 
 benchmark-outage: release ## Measure throughput during and after an outage on five local nodes (FOR=10s)
 	benchmarks/outage-benchmark.sh

@@ -82,6 +82,16 @@ groups:
         for: 10m
         annotations:
           summary: "The p99 latency of fsynced writes on this node exceeds 500 ms. Check its disk."
+      - alert: QuorateWritesStalled
+        expr: avg_over_time(quorate_store_writes_stalled[10m]) > 0.25
+        for: 10m
+        annotations:
+          summary: "RocksDB delays this node's writes because compaction is behind. Use a faster metadata disk, raise store.write_buffers, or add nodes."
+      - alert: QuorateTooManyTableFiles
+        expr: sum without (kind) (quorate_store_files) > quorate_store_open_files_max
+        for: 1h
+        annotations:
+          summary: "The metadata store has more files than it may keep open, which slows reads. Raise the open file limit (LimitNOFILE) and restart the node."
       - alert: QuorateDiskHangs
         expr: min_over_time(quorate_store_commit_queue[3m]) > 0 unless rate(quorate_store_commits_total[3m]) > 0
         # A node that has just started has no rate yet.

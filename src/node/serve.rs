@@ -28,8 +28,8 @@ use crate::replication::{HintLimits, RepairSettings, Timeouts};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Frontend};
 use crate::store::{
-    Batch, Disk, Durability, Family, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
-    max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
+    Batch, Disk, Durability, Family, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts,
+    RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 use crate::types::{ByteCount, Zone};
 
@@ -282,6 +282,8 @@ async fn open_storage(
         block_cache: config.store.block_cache.unwrap_or_else(default_block_cache),
         write_buffers: config.store.write_buffers,
     };
+    let inline =
+        if config.store.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
         super::reserve::adjust(&directory)
             .with_context(|| format!("cannot use the data directory '{}'", directory.display()))?;
@@ -289,7 +291,7 @@ async fn open_storage(
         let segments = OsDisk::open(&directory.join("segments"))?;
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let options = MetaOptions { write_buffers, ..options };
-        let meta = RocksMeta::open(&directory.join("meta"), options)?;
+        let meta = RocksMeta::open_with(&directory.join("meta"), options, inline)?;
         Ok((disk, segments, meta))
     });
     let (disk, segments, meta) = opened.await.context("the node is stopping")??;

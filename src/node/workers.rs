@@ -71,8 +71,12 @@ impl Node {
 
     async fn publish_stats(&self) {
         self.update_rebalance_metrics();
-        let disks = self.blobs.segments().clone();
-        if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disks.space()).await {
+        let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.seams.meta));
+        let measure = move || {
+            meta.update_metrics();
+            disks.space()
+        };
+        if let Some(Ok(space)) = blocking(&self.seams.tasks, measure).await {
             let gossip = self.membership.gossip();
             let (segments, meta) = (self.blobs.segments().figures(), self.seams.meta.figures());
             metrics::update_resources(&meta, &segments, space, &self.peers());

@@ -1,8 +1,8 @@
 //! File descriptor budget. It divides the process's descriptor limit between files and connections.
 //!
-//! The metadata store and the segment logs each keep up to 512 files open, and every client
-//! connection uses a descriptor, so the usual soft limit of 1,024 is quickly exhausted. A process
-//! may raise its soft limit to the hard limit, which is usually far higher.
+//! The metadata store and the segment logs each keep many files open, and every client connection
+//! uses a descriptor, so the usual soft limit of 1,024 is quickly exhausted. A process may raise
+//! its soft limit to the hard limit, which is usually far higher.
 //!
 //! A client that cannot connect will retry, but a metadata store that cannot open its next file
 //! rejects all writes until the node restarts. Clients therefore get only the descriptors that
@@ -15,7 +15,11 @@ use tokio::sync::Semaphore;
 /// below.
 const FILE_CACHE_DIVISOR: u64 = 8;
 const FILES_MIN: u64 = 32;
-const FILES_MAX: u64 = 512;
+/// Reopening a segment costs one system call, so a small cache is sufficient.
+const SEGMENT_FILES_MAX: u64 = 512;
+/// Reopening an SST file reads and parses its metadata, which costs more than several lookups. All
+/// SST files should therefore stay open. This many files hold about 4 TiB of rows.
+const TABLE_FILES_MAX: u64 = 65_536;
 
 /// The usual soft limit. Bulk TCP connections to peers may use only a fraction of the descriptors
 /// beyond this limit, up to a fixed maximum.
@@ -36,9 +40,14 @@ pub fn raise_descriptor_limit() -> u64 {
     current_limit()
 }
 
-/// Returns the number of files that the metadata store and the segment logs may each keep open.
-pub(super) fn file_cache_size() -> usize {
-    saturating_usize(file_cache_size_for_limit(current_limit()))
+/// Returns the number of files that the segment logs may keep open.
+pub(super) fn segment_files_max() -> usize {
+    saturating_usize(file_cache_size(current_limit(), SEGMENT_FILES_MAX))
+}
+
+/// Returns the number of files that the metadata store may keep open.
+pub(super) fn table_files_max() -> usize {
+    saturating_usize(file_cache_size(current_limit(), TABLE_FILES_MAX))
 }
 
 /// Returns how many of the [allowed connections](max_connections_for_limit) may be bulk TCP
@@ -58,7 +67,8 @@ pub fn max_peer_connections(limit: u64) -> usize {
 /// from a cache, listening sockets and logs.
 #[must_use]
 pub fn max_connections_for_limit(limit: u64) -> usize {
-    let connections = limit.saturating_sub(file_cache_size_for_limit(limit).saturating_mul(4));
+    let files = file_cache_size(limit, SEGMENT_FILES_MAX) + file_cache_size(limit, TABLE_FILES_MAX);
+    let connections = limit.saturating_sub(2 * files);
     saturating_usize(connections).min(Semaphore::MAX_PERMITS)
 }
 
@@ -66,8 +76,8 @@ fn current_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-fn file_cache_size_for_limit(limit: u64) -> u64 {
-    (limit / FILE_CACHE_DIVISOR).clamp(FILES_MIN, FILES_MAX)
+fn file_cache_size(limit: u64, maximum: u64) -> u64 {
+    (limit / FILE_CACHE_DIVISOR).clamp(FILES_MIN, maximum)
 }
 
 fn saturating_usize(count: u64) -> usize {
@@ -77,8 +87,8 @@ fn saturating_usize(count: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::{
-        file_cache_size_for_limit, max_connections_for_limit, max_peer_connections,
-        raise_descriptor_limit,
+        SEGMENT_FILES_MAX, TABLE_FILES_MAX, file_cache_size, max_connections_for_limit,
+        max_peer_connections, raise_descriptor_limit,
     };
     use rustix::process::{Resource, getrlimit};
     use tokio::sync::Semaphore;
@@ -93,18 +103,19 @@ mod tests {
     #[test]
     fn connection_limit_reserves_twice_the_file_caches() {
         let cases = [
-            (0, 32, 0, 0),
-            (256, 32, 0, 128),
-            (1_024, 128, 0, 512),
-            (4_096, 512, 192, 2_048),
-            (65_536, 512, 1_024, 63_488),
+            (0, [32, 32], 0, 0),
+            (256, [32, 32], 0, 128),
+            (1_024, [128, 128], 0, 512),
+            (4_096, [512, 512], 192, 2_048),
+            (65_536, [512, 8_192], 1_024, 48_128),
+            (1_048_576, [512, 65_536], 1_024, 916_480),
         ];
         for (limit, files, peer_connections, connections) in cases {
+            let caches =
+                [SEGMENT_FILES_MAX, TABLE_FILES_MAX].map(|max| file_cache_size(limit, max));
+
             assert_eq!(max_peer_connections(limit), peer_connections);
-            assert_eq!(
-                (file_cache_size_for_limit(limit), max_connections_for_limit(limit)),
-                (files, connections)
-            );
+            assert_eq!((caches, max_connections_for_limit(limit)), (files, connections));
         }
         assert_eq!(max_connections_for_limit(u64::MAX), Semaphore::MAX_PERMITS);
     }

@@ -297,7 +297,7 @@ pub struct MetaStats {
     pub memtable_bytes: u64,
     /// Bytes in the block cache.
     pub cache_bytes: u64,
-    /// Bytes in SST files on disk.
+    /// Bytes in SST files and blob files on disk.
     pub disk_bytes: u64,
     /// Estimated row count of each column family, in the order of [`Family::ALL`].
     pub rows_estimated: Vec<(&'static str, u64)>,
@@ -369,6 +369,9 @@ pub trait MetaStore: Send + Sync + 'static {
 
     /// Returns size statistics for `/metrics`.
     fn figures(&self) -> MetaStats;
+
+    /// Updates the gauges that are specific to this storage engine.
+    fn update_metrics(&self) {}
 }
 
 /// The result of a row lookup that uses only memory.

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
 use crate::env::metrics;
 
@@ -38,6 +38,21 @@ pub(super) static COMMIT_LATENCY: LazyLock<Histogram> =
 /// Latency of one group of segment writes.
 pub(super) static SEGMENT_LATENCY: LazyLock<Histogram> =
     LazyLock::new(|| WRITE_LATENCY.with_label_values(&["segments"]));
+
+static ROW_READS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_store_row_reads_total",
+        "Number of row lookups by requests. The cache label is hit (served from the write buffers \
+         or the block cache) or miss (needed a file read).",
+        &["cache"],
+    )
+});
+
+pub(super) static CACHED_ROW_READS: LazyLock<IntCounter> =
+    LazyLock::new(|| ROW_READS.with_label_values(&["hit"]));
+
+pub(super) static UNCACHED_ROW_READS: LazyLock<IntCounter> =
+    LazyLock::new(|| ROW_READS.with_label_values(&["miss"]));
 
 pub(super) static SEGMENT_SYNCS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_store_segment_syncs_total", "Number of segment file syncs.")

@@ -26,6 +26,8 @@ mod direct_io;
 mod os_disk;
 mod page_cache;
 mod rocks;
+mod rocks_options;
+mod rocks_stats;
 mod wal_markers;
 
 mod committer;
@@ -44,7 +46,8 @@ pub use meta::{
     Visit, decode_sum, encode_sum, next_prefix,
 };
 pub use os_disk::{OsDisk, OsMounts};
-pub use rocks::{MetaOptions, RocksMeta};
+pub use rocks::RocksMeta;
+pub use rocks_options::{InlineStorage, MetaOptions};
 pub use rows::{FamilyVersion, RowUpdate, Rows};
 pub use scan_cache::{ScanCache, ScanSummary};
 pub use scratch::Scratch;
@@ -59,6 +62,8 @@ pub use segment::{
 #[doc(hidden)]
 pub use crate::aliases::store::*;
 
+#[cfg(test)]
+mod rocks_options_tests;
 #[cfg(test)]
 mod test_support;
 #[cfg(test)]

@@ -9,6 +9,8 @@
 //!   the next start writes its rows to synced SST files before it serves any of them.
 //! - *A block of an SST file is corrupt.* Its rows are not served. Once a compaction reaches the
 //!   block, every write is rejected and the node must be rebuilt.
+//! - *A body in a blob file is corrupt.* That body is not served. Garbage collection of the blob
+//!   file fails like a compaction if the row has not been repaired by then.
 //! - *The disk is full.* RocksDB resumes automatically when space is available.
 
 use std::path::{Path, PathBuf};
@@ -17,57 +19,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DBRawIterator, DBRecoveryMode, ErrorKind, MergeOperands, Options,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, ErrorKind,
     ReadOptions, ReadTier, WriteBatch, WriteBufferManager, WriteOptions, properties,
 };
 
-use super::descriptors::file_cache_size;
 use super::error::StoreError;
 use super::meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
-    Visit, decode_sum, encode_sum,
+    Visit, encode_sum,
 };
-use super::metrics::CORRUPT_ROWS;
+use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
+use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options};
+use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::wal_markers::WalMarkers;
-use crate::types::ByteCount;
 
-/// Background threads for flushes and compactions.
-const BACKGROUND_JOBS: i32 = 2;
-/// Bloom filter bits per key. With 10 bits, about 1% of lookups for absent keys read a block.
-const BLOOM_BITS_PER_KEY: f64 = 10.0;
-/// Size in bytes of one partition of an index or filter.
-const METADATA_BLOCK: usize = 4 << 10;
-/// Window size in rows. A file is compacted if half of the rows in any such window are deletions.
-const DELETION_WINDOW_ROWS: usize = 2_048;
 /// The prefix of RocksDB's error messages for a bad checksum or format.
 const CORRUPTION_PREFIX: &str = "Corruption: ";
 /// The remedy that is appended to corruption errors.
 const REBUILD_ADVICE: &str = "To rebuild this node from its peers, empty its data directory and start it once with \
      --rebuild";
-/// Number of RocksDB info log files to retain.
-const INFO_LOG_FILES_MAX: usize = 3;
-const INFO_LOG_BYTES_MAX: usize = 4 << 20;
-
-/// Memory limits of the metadata store, shared by all column families.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MetaOptions {
-    /// Size of the block cache, which includes indexes and filters. Default: 64 MiB.
-    pub block_cache: ByteCount,
-    /// Total size of the memtables. Default: 32 MiB.
-    pub write_buffers: ByteCount,
-}
-
-impl Default for MetaOptions {
-    fn default() -> Self {
-        Self { block_cache: ByteCount::mib(64), write_buffers: ByteCount::mib(32) }
-    }
-}
 
 /// A RocksDB database in its own directory. A synced write is on stable storage when it returns.
 pub struct RocksMeta {
-    database: DB,
+    pub(super) database: DB,
     path: PathBuf,
     cache: Cache,
     buffers: WriteBufferManager,
@@ -88,6 +63,19 @@ impl RocksMeta {
     /// Returns [`StoreError::Io`] if another process has the database open or a system call fails,
     /// and [`StoreError::Damaged`] if a file fails its checksum.
     pub fn open(path: &Path, options: MetaOptions) -> Result<Self, StoreError> {
+        Self::open_with(path, options, InlineStorage::Tables)
+    }
+
+    /// Behaves like [`RocksMeta::open`], and stores new inline bodies as `inline` specifies. Bodies
+    /// that were stored in the other form remain readable.
+    ///
+    /// # Errors
+    /// Returns the errors of [`RocksMeta::open`].
+    pub fn open_with(
+        path: &Path,
+        options: MetaOptions,
+        inline: InlineStorage,
+    ) -> Result<Self, StoreError> {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
         // Cargo reads these flags from .cargo/config.toml, but not when it installs from a URL.
         if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
@@ -99,7 +87,7 @@ impl RocksMeta {
         let cache = Cache::new_lru_cache(options.block_cache.as_usize());
         let buffers =
             WriteBufferManager::new_write_buffer_manager(options.write_buffers.as_usize(), false);
-        let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options };
+        let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
         Ok(Self {
@@ -203,8 +191,14 @@ impl MetaStore for RocksMeta {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::BlockCache);
         match self.database.get_cf_opt(self.family(family)?, key, &options) {
-            Ok(value) => Ok(Cached::Known(value.map(Bytes::from))),
-            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(Cached::Unknown),
+            Ok(value) => {
+                CACHED_ROW_READS.inc();
+                Ok(Cached::Known(value.map(Bytes::from)))
+            }
+            Err(error) if error.kind() == ErrorKind::Incomplete => {
+                UNCACHED_ROW_READS.inc();
+                Ok(Cached::Unknown)
+            }
             Err(error) => Err(self.read_error(&error)),
         }
     }
@@ -290,16 +284,19 @@ impl MetaStore for RocksMeta {
     }
 
     fn figures(&self) -> MetaStats {
-        let sum =
-            |property| Family::ALL.map(|family| self.int_property(family, property)).iter().sum();
+        let sum = |property| sum_property(&self.database, property);
         MetaStats {
             memtable_bytes: u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX),
             cache_bytes: u64::try_from(self.cache.get_usage()).unwrap_or(u64::MAX),
-            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
+            disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE.as_str()) + sum(BLOB_BYTES),
             rows_estimated: Family::ALL
                 .map(|family| (family.name(), self.rows_estimated(family)))
                 .to_vec(),
         }
+    }
+
+    fn update_metrics(&self) {
+        EngineStats::of(&self.database).publish();
     }
 }
 
@@ -309,6 +306,7 @@ struct DatabaseOpener<'a> {
     cache: &'a Cache,
     buffers: &'a WriteBufferManager,
     options: MetaOptions,
+    inline: InlineStorage,
 }
 
 impl DatabaseOpener<'_> {
@@ -366,7 +364,7 @@ impl DatabaseOpener<'_> {
     }
 
     fn family(&self, family: Family) -> ColumnFamilyDescriptor {
-        let options = family_options(family, self.cache, self.options);
+        let options = family_options(family, self.cache, self.options, self.inline);
         ColumnFamilyDescriptor::new(family.name(), options)
     }
 }
@@ -419,70 +417,6 @@ fn seek_ahead(rows: &mut DBRawIterator<'_>, target: &[u8]) {
         Some(key) if target > key => rows.seek(target),
         _ => rows.next(),
     }
-}
-
-fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMode) -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    options.set_paranoid_checks(true);
-    // Sync markers can be found only if the WAL is neither compressed nor recycled. RocksDB does
-    // neither by default.
-    options.set_wal_recovery_mode(mode);
-    options.set_track_and_verify_wals_in_manifest(true);
-    options.set_write_buffer_manager(buffers);
-    options.set_max_background_jobs(BACKGROUND_JOBS);
-    // This limits open SST files. Their indexes are in the block cache.
-    options.set_max_open_files(i32::try_from(file_cache_size()).unwrap_or(i32::MAX));
-    options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
-    options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
-    options.set_max_manifest_file_size(16 << 20);
-    options
-}
-
-/// Adds the merge operands to a row's sum.
-fn merge_sums(_key: &[u8], before: Option<&[u8]>, amounts: &MergeOperands) -> Option<Vec<u8>> {
-    let before = before.map_or(0, decode_sum);
-    let sum = amounts.iter().fold(before, |sum, amount| sum.wrapping_add(decode_sum(amount)));
-    Some(encode_sum(sum).to_vec())
-}
-
-fn family_options(kind: Family, cache: &Cache, options: MetaOptions) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(cache);
-    blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
-    blocks.set_optimize_filters_for_memory(true);
-    // Indexes and filters share the block cache with rows and are split into block-sized
-    // partitions. The unpartitioned index of a large file would not fit in a cache shard and would
-    // be reread for every row.
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
-    blocks.set_metadata_block_size(METADATA_BLOCK);
-    blocks.set_pin_top_level_index_and_filter(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    let mut family = Options::default();
-    family.set_block_based_table_factory(&blocks);
-    family.set_compression_type(DBCompressionType::Lz4);
-    family.set_level_compaction_dynamic_level_bytes(true);
-    // The write buffer manager limits the total, and one busy column family may use nearly all of
-    // it.
-    family.set_write_buffer_size(options.write_buffers.as_usize());
-    // Each column family allocates whole arena blocks. The blocks of a dozen busy families must not
-    // fill the write buffers.
-    family.set_arena_block_size((options.write_buffers.as_usize() / 32).min(1 << 20));
-    // Scans must skip deleted rows until a compaction drops them, so files with many deletions are
-    // compacted first.
-    family.add_compact_on_deletion_collector_factory(
-        DELETION_WINDOW_ROWS,
-        DELETION_WINDOW_ROWS / 2,
-        0.0,
-    );
-    if kind == Family::Leaves {
-        family.set_merge_operator_associative("sum of 128 bits", merge_sums);
-    }
-    family
 }
 
 fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {

@@ -64,6 +64,7 @@ impl Config {
             ("vault.ca_file", file(vault.ca_file.as_ref())),
             ("store.block_cache", store.block_cache.map(bytes).unwrap_or_default()),
             ("store.write_buffers", bytes(store.write_buffers)),
+            ("store.blob_files", store.blob_files.to_string()),
             ("store.segment_size", bytes(store.segment_size)),
             ("store.inline_max", bytes(store.inline_max)),
             ("store.attached_max", bytes(store.attached_max)),

@@ -281,6 +281,8 @@ pub struct Store {
     pub block_cache: Option<ByteCount>,
     /// Total size of the RocksDB write buffers of all tables. Small disks use a smaller size.
     pub write_buffers: ByteCount,
+    /// Whether RocksDB writes inline bodies of at least 1 KiB to blob files.
+    pub blob_files: bool,
     /// Size at which a segment file is closed. Small disks use a smaller size.
     pub segment_size: ByteCount,
     /// Maximum size of an object that is stored inline with its object record.
@@ -301,6 +303,7 @@ impl Default for Store {
         Self {
             block_cache: None,
             write_buffers: ByteCount::mib(32),
+            blob_files: false,
             segment_size: ByteCount::mib(256),
             inline_max: ByteCount::kib(16),
             attached_max: ByteCount::mib(1),

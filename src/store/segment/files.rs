@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::SegmentNumber;
-use crate::store::descriptors::file_cache_size;
+use crate::store::descriptors::segment_files_max;
 use crate::store::disk::{Create, Disk, DiskFile};
 use crate::store::error::StoreError;
 
@@ -55,7 +55,7 @@ impl SegmentFiles {
     pub(super) fn new(disk: Arc<dyn Disk>, logs: usize) -> Self {
         Self {
             disk,
-            open_max: file_cache_size().div_ceil(logs.max(1)),
+            open_max: segment_files_max().div_ceil(logs.max(1)),
             open: Mutex::new(OpenFiles::default()),
         }
     }

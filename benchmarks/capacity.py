@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+"""Computes the nodes, metadata, memory, rebuild times and chance of data loss of a planned cluster.
+
+docs/operations/capacity-planning.md explains the model and its assumptions. Sizes are decimal: 1 TB is 10^12 bytes.
+"""
+
+import argparse
+import dataclasses
+import math
+import re
+from collections.abc import Callable
+from typing import Any
+
+MIB = 1 << 20
+SECONDS_PER_YEAR = 365.25 * 24 * 3600
+
+# Limits and defaults of Quorate.
+NODES_MAX = 440
+PARTITIONS_MAX = 65_536
+PARTITIONS_PER_NODE = 64
+RANGES_PER_NODE_MAX = 32
+INLINE_MAX = 16 << 10
+CHUNK_BYTES = 256 << 10
+EXTENT_BYTES_MAX = 64 * MIB
+# An object of an erasure-coded class is packed if it is shorter than this many stripes.
+PACKED_STRIPES = 4
+# Each replica or fragment of an extent has a row in the tables `extent_rows`, `extents` and `chunks`.
+ROWS_PER_FRAGMENT = 3
+
+# The compressed size of an object record, and its share of indexes and filters, from docs/benchmarks.md.
+RECORD_DISK_BYTES = 121
+INDEX_BYTES_PER_ROW = 6.3
+# The uncompressed size of a fragment's three rows.
+FRAGMENT_DISK_BYTES = 417
+
+
+def option(default: float, meaning: str) -> Any:
+    return dataclasses.field(default=default, metadata={"help": meaning})
+
+
+@dataclasses.dataclass(frozen=True)
+class Inputs:
+    """The workload and the hardware. Each field is a command-line option."""
+
+    petabytes: float = option(100, "total size of all objects in PB")
+    objects: float = option(100e9, "number of objects, which are assumed to have equal size")
+    disks: float = option(24, "data disks per node")
+    disk_terabytes: float = option(20, "size of a data disk in TB")
+    fill: float = option(0.8, "fraction of the disks that may be used")
+    zones: float = option(4, "number of zones, which are assumed to have equal size")
+    pack_mib: float = option(32, "packing.size in MiB")
+    pack_live: float = option(0.85, "mean fraction of live data in packs; at least 0.7 because of repacking")
+    fetch_mib: float = option(256, "repair.fetch_rate in MiB/s")
+    out_minutes: float = option(30, "repair.out_after in minutes")
+    disk_failures: float = option(0.02, "failures per disk and year")
+    node_failures: float = option(0.02, "losses of a whole node, or of its metadata disk, per node and year")
+
+
+@dataclasses.dataclass(frozen=True)
+class Scheme:
+    """A code with `data` + `parity` fragments. Three replicas are the code 1+2."""
+
+    data: int
+    parity: int
+
+    @classmethod
+    def parse(cls, text: str) -> "Scheme":
+        if re.fullmatch(r"[1-9]\d*", text):
+            return cls(1, int(text) - 1)
+        if code := re.fullmatch(r"([2-9]|1[0-6])\+([1-4])", text):
+            return cls(int(code[1]), int(code[2]))
+        raise argparse.ArgumentTypeError(f"'{text}' is neither a replication factor nor a code from 2+1 to 16+4")
+
+    @property
+    def width(self) -> int:
+        return self.data + self.parity
+
+    @property
+    def metadata_replicas(self) -> int:
+        return self.width if self.data == 1 else max(3, 2 * self.parity + 1)
+
+    def __str__(self) -> str:
+        return f"{self.width} replicas" if self.data == 1 else f"{self.data}+{self.parity}"
+
+
+def fatal_failures(scheme: Scheme, failures: float, downtime: float) -> float:
+    """Returns how often per year one group of `scheme.width` places has more than `scheme.parity` of them lost.
+
+    Each place fails `failures` times a year, and is awaiting repair for the fraction `downtime` of the time. A failure
+    is fatal if `parity` of the other places are awaiting repair.
+    """
+    return scheme.width * failures * math.comb(scheme.width - 1, scheme.parity) * min(downtime, 1) ** scheme.parity
+
+
+class Plan:
+    """The cluster that stores `inputs` with `scheme`. Sizes are in bytes, and times are in seconds."""
+
+    def __init__(self, inputs: Inputs, scheme: Scheme) -> None:
+        self.inputs, self.scheme = inputs, scheme
+        size = inputs.petabytes * 1e15 / inputs.objects
+        is_packed = scheme.data > 1 and size < PACKED_STRIPES * scheme.data * CHUNK_BYTES
+        extent_bytes = inputs.petabytes * 1e15 / (inputs.pack_live if is_packed else 1)
+        if is_packed:
+            self.extents = extent_bytes / (inputs.pack_mib * MIB)
+        else:
+            self.extents = inputs.objects * math.ceil(size / EXTENT_BYTES_MAX)
+        self.raw_bytes = extent_bytes * scheme.width / scheme.data
+        node_capacity = inputs.disks * inputs.disk_terabytes * 1e12 * inputs.fill
+        # A node can be rebuilt only if another node is free to take each of its fragments.
+        self.nodes = max(math.ceil(self.raw_bytes / node_capacity), max(scheme.width, scheme.metadata_replicas) + 1)
+        self.clusters = math.ceil(self.nodes / NODES_MAX)
+        self.cluster_nodes = math.ceil(self.nodes / self.clusters)
+        self.partitions = min(1 << (PARTITIONS_PER_NODE * self.cluster_nodes - 1).bit_length(), PARTITIONS_MAX)
+
+        records = inputs.objects * scheme.metadata_replicas / self.nodes
+        fragments = self.extents * scheme.width / self.nodes
+        self.rows = records + ROWS_PER_FRAGMENT * fragments
+        self.metadata_bytes = records * RECORD_DISK_BYTES + fragments * FRAGMENT_DISK_BYTES
+        self.index_bytes = self.rows * INDEX_BYTES_PER_ROW
+        self.range_records = inputs.objects / (RANGES_PER_NODE_MAX * self.nodes)
+
+        # Rebuilding a fragment reads `data` fragments, and all of them count toward the fetch rate.
+        alone = self.raw_bytes / self.nodes * scheme.data / (inputs.fetch_mib * MIB)
+        # A node restores its own failed disk. The partitions of a failed node go to other nodes in its zone.
+        partitions_held = self.partitions * scheme.width / self.cluster_nodes
+        receivers = max(1, min(self.cluster_nodes / inputs.zones - 1, partitions_held))
+        self.disk_rebuild = alone / inputs.disks
+        self.node_rebuild = inputs.out_minutes * 60 + alone / receivers
+
+    def fatal_failures_across(self, disks: float) -> float:
+        """Returns the fatal failures per year of a group whose data is on `disks` disks of each of its nodes."""
+        by_disk, by_node = disks * self.inputs.disk_failures, self.inputs.node_failures
+        downtime = (by_disk * self.disk_rebuild + by_node * self.node_rebuild) / SECONDS_PER_YEAR
+        return fatal_failures(self.scheme, by_disk + by_node, downtime)
+
+    @property
+    def object_loss(self) -> float:
+        """The chance that a given object is lost within a year."""
+        extents = max(1, self.extents / self.inputs.objects)
+        return -math.expm1(-extents * self.fatal_failures_across(1))
+
+    @property
+    def any_loss(self) -> float:
+        """An upper bound on the chance that any object is lost within a year.
+
+        Every loss affects at least one extent, one partition and one set of `parity` + 1 nodes. Counting the fatal
+        failures of each kind of group therefore gives an upper bound, and the lowest bound applies.
+        """
+        per_partition = self.fatal_failures_across(self.inputs.disks)
+        fatal = self.scheme.parity + 1
+        distinct_groups = math.comb(self.cluster_nodes, fatal) / math.comb(self.scheme.width, fatal)
+        by_nodes = self.clusters * min(self.partitions, distinct_groups) * per_partition
+        return -math.expm1(-min(self.extents * self.fatal_failures_across(1), by_nodes))
+
+
+FIGURES: dict[str, Callable[[Plan], str]] = {
+    "Disk space used (PB)": lambda plan: f"{plan.raw_bytes / 1e15:,.2f}",
+    "Nodes": lambda plan: f"{plan.nodes:,}",
+    "Clusters": lambda plan: f"{plan.clusters}",
+    "Partitions per cluster": lambda plan: f"{plan.partitions:,}",
+    "Metadata replicas": lambda plan: f"{plan.scheme.metadata_replicas}",
+    "Rows per node (millions)": lambda plan: f"{plan.rows / 1e6:,.0f}",
+    "Records per range (millions)": lambda plan: f"{plan.range_records / 1e6:,.1f}",
+    "Metadata per node (GB)": lambda plan: f"{plan.metadata_bytes / 1e9:,.0f}",
+    "Indexes and filters per node (GB)": lambda plan: f"{plan.index_bytes / 1e9:,.1f}",
+    "Rebuild of a disk (hours)": lambda plan: f"{plan.disk_rebuild / 3600:,.1f}",
+    "Rebuild of a node (hours)": lambda plan: f"{plan.node_rebuild / 3600:,.1f}",
+    "Loss of a given object per year": lambda plan: f"{plan.object_loss:.0e}",
+    "Loss of any object per year, at most": lambda plan: f"{plan.any_loss:.2g}",
+}
+
+
+def table(plans: list[Plan]) -> str:
+    """Formats the plans as a Markdown table with one column each."""
+    lines = ["| | " + " | ".join(str(plan.scheme) for plan in plans) + " |", "|---|" + "--:|" * len(plans)]
+    lines += [f"| {name} | {' | '.join(map(figure, plans))} |" for name, figure in FIGURES.items()]
+    return "\n".join(lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    for field in dataclasses.fields(Inputs):
+        flag = "--" + field.name.replace("_", "-")
+        parser.add_argument(flag, type=float, default=field.default, metavar="N", help=field.metadata["help"])
+    defaults = [Scheme.parse(text) for text in ("3", "4+2", "6+3", "8+4", "10+4")]
+    parser.add_argument("schemes", nargs="*", type=Scheme.parse, help="replication factors and codes, such as 3 10+4")
+    options = vars(parser.parse_args())
+    schemes = options.pop("schemes") or defaults
+    for name, value in options.items():
+        may_be_zero = name.endswith("_failures")
+        if not math.isfinite(value) or value < 0 or (value == 0 and not may_be_zero):
+            parser.error(f"--{name.replace('_', '-')} must be a positive number")
+    inputs = Inputs(**options)
+    if max(inputs.fill, inputs.pack_live) > 1:
+        parser.error("--fill and --pack-live must be at most 1")
+    if inputs.petabytes * 1e15 / inputs.objects <= INLINE_MAX:
+        parser.error("objects of up to 16 KiB are stored in the metadata tables, which this model does not cover")
+    print(table([Plan(inputs, scheme) for scheme in schemes]))
+
+
+if __name__ == "__main__":
+    main()

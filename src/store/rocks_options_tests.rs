@@ -1,0 +1,220 @@
+//! Tests of the behavior that the RocksDB options produce, and of the statistics that report it.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions};
+
+use super::descriptors::table_files_max;
+use super::rocks_stats::EngineStats;
+use super::{
+    Batch, Cached, Durability, Family, InlineStorage, KeyRange, MetaOptions, MetaStore, RocksMeta,
+    StoreError, Visit,
+};
+use crate::types::ByteCount;
+
+const BODY_BYTES: usize = 4 << 10;
+
+fn open(directory: &Path, inline: InlineStorage) -> RocksMeta {
+    RocksMeta::open_with(directory, MetaOptions::default(), inline).unwrap()
+}
+
+fn inline_table(meta: &RocksMeta) -> &ColumnFamily {
+    meta.database.cf_handle(Family::Inline.name()).unwrap()
+}
+
+fn key(number: u32) -> Vec<u8> {
+    number.to_be_bytes().to_vec()
+}
+
+/// Returns an incompressible body.
+fn body(number: u32, length: usize) -> Bytes {
+    let word = |index: u32| twox_hash::XxHash64::oneshot(number.into(), &index.to_le_bytes());
+    (0..).flat_map(|index| word(index).to_le_bytes()).take(length).collect()
+}
+
+fn write_and_flush(meta: &RocksMeta, batch: Batch) {
+    meta.write(&[batch], Durability::Derived).unwrap();
+    meta.database.flush_cf(inline_table(meta)).unwrap();
+}
+
+fn put(meta: &RocksMeta, numbers: impl IntoIterator<Item = u32>, length: usize) {
+    let mut batch = Batch::new();
+    for number in numbers {
+        batch.put(Family::Inline, key(number), body(number, length));
+    }
+    write_and_flush(meta, batch);
+}
+
+fn assert_readable(meta: &RocksMeta, numbers: impl IntoIterator<Item = u32>) {
+    for number in numbers {
+        let found = meta.get(Family::Inline, &key(number)).unwrap();
+        assert!(found == Some(body(number, BODY_BYTES)), "row {number}");
+    }
+}
+
+fn compact(meta: &RocksMeta) {
+    let (mut options, everything) = (CompactOptions::default(), None::<&[u8]>);
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+    meta.database.compact_range_cf_opt(inline_table(meta), everything, everything, &options);
+}
+
+/// Returns the files whose names contain `part`, oldest first.
+fn files(directory: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).unwrap().map(Result::unwrap);
+    let matching = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part));
+    let mut paths: Vec<PathBuf> = matching.map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
+
+#[test]
+fn open_files_follow_the_descriptor_limit() {
+    let limit = super::raise_descriptor_limit();
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path(), InlineStorage::Tables));
+
+    let options = std::fs::read_to_string(files(directory.path(), "OPTIONS").pop().unwrap());
+
+    assert_eq!(table_files_max() as u64, (limit / 8).clamp(32, 65_536));
+    assert!(options.unwrap().contains(&format!(" max_open_files={}\n", table_files_max())));
+}
+
+#[test]
+fn row_in_a_closed_file_is_unknown_and_not_absent() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::Tables);
+    // RocksDB opens at most 16 files of a column family at startup.
+    (0..24).for_each(|number| put(&meta, [number], BODY_BYTES));
+    drop(meta);
+
+    let meta = open(directory.path(), InlineStorage::Tables);
+
+    for number in 0..24 {
+        assert_eq!(meta.get_cached(Family::Inline, &key(number)).unwrap(), Cached::Unknown);
+    }
+    assert_readable(&meta, 0..24);
+}
+
+#[test]
+fn block_cache_bounds_the_memory_for_rows_and_blobs() {
+    for inline in [InlineStorage::Tables, InlineStorage::BlobFiles] {
+        let directory = tempfile::tempdir().unwrap();
+        let options = MetaOptions { block_cache: ByteCount::mib(1), ..MetaOptions::default() };
+        let meta = RocksMeta::open_with(directory.path(), options, inline).unwrap();
+        put(&meta, 0..600, BODY_BYTES);
+
+        assert_readable(&meta, 0..600);
+
+        let used = meta.figures().cache_bytes;
+        assert!((3 << 18..=5 << 18).contains(&used), "{inline:?}: {used}");
+        let last = meta.get_cached(Family::Inline, &key(599)).unwrap();
+        assert!(last == Cached::Known(Some(body(599, BODY_BYTES))), "{inline:?}");
+    }
+}
+
+#[test]
+fn blob_files_hold_only_large_bodies_and_only_if_enabled() {
+    let cases = [
+        (InlineStorage::Tables, 16 << 10, 0),
+        (InlineStorage::BlobFiles, 1_023, 0),
+        (InlineStorage::BlobFiles, 1_024, 1),
+    ];
+    for (inline, length, blob_files) in cases {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = open(directory.path(), inline);
+
+        put(&meta, 0..50, length);
+
+        let stats = EngineStats::of(&meta.database);
+        assert_eq!((stats.table_files, stats.blob_files), (1, blob_files), "{inline:?} {length}");
+        assert!(meta.figures().disk_bytes > 50 * length as u64, "{inline:?} {length}");
+    }
+}
+
+#[test]
+fn bodies_stay_readable_when_blob_files_are_enabled_and_disabled() {
+    let directory = tempfile::tempdir().unwrap();
+    put(&open(directory.path(), InlineStorage::Tables), 0..10, BODY_BYTES);
+
+    let meta = open(directory.path(), InlineStorage::BlobFiles);
+    put(&meta, 10..20, BODY_BYTES);
+    assert_readable(&meta, 0..20);
+    drop(meta);
+
+    let meta = open(directory.path(), InlineStorage::Tables);
+    assert_eq!(EngineStats::of(&meta.database).blob_files, 1);
+    assert_readable(&meta, 0..20);
+}
+
+#[test]
+fn deleted_bodies_are_reported_as_garbage_and_freed() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::BlobFiles);
+    let delete = |numbers: std::ops::Range<u32>| {
+        let mut batch = Batch::new();
+        numbers.for_each(|number| batch.delete(Family::Inline, key(number)));
+        write_and_flush(&meta, batch);
+        compact(&meta);
+    };
+    put(&meta, 0..100, BODY_BYTES);
+
+    delete(0..10);
+    assert_eq!(EngineStats::of(&meta.database).blob_garbage_bytes / BODY_BYTES as u64, 10);
+    assert_readable(&meta, 10..100);
+
+    delete(10..100);
+    assert_eq!(EngineStats::of(&meta.database).blob_files, 0);
+}
+
+#[test]
+fn corrupt_blob_is_an_error_until_the_row_is_rewritten() {
+    let corruptions: [fn(&mut Vec<u8>); 2] =
+        [|file| file[BODY_BYTES / 2] ^= 1, |file| file.truncate(BODY_BYTES / 2)];
+    for (index, corrupt) in corruptions.into_iter().enumerate() {
+        let directory = tempfile::tempdir().unwrap();
+        put(&open(directory.path(), InlineStorage::BlobFiles), [0], BODY_BYTES);
+        let path = files(directory.path(), ".blob").pop().unwrap();
+        let mut bytes = std::fs::read(&path).unwrap();
+        corrupt(&mut bytes);
+        std::fs::write(&path, bytes).unwrap();
+        let meta = open(directory.path(), InlineStorage::BlobFiles);
+
+        let read = meta.get(Family::Inline, &key(0)).map(drop);
+        let scan = meta.scan(Family::Inline, &KeyRange::prefix([]), &mut |_, _| Visit::Next);
+
+        for result in [read, scan] {
+            assert!(matches!(result, Err(StoreError::Damaged { .. })), "{index}: {result:?}");
+        }
+        assert_eq!(meta.get_cached(Family::Inline, &key(0)).unwrap(), Cached::Unknown);
+        put(&meta, [0], BODY_BYTES);
+        compact(&meta);
+        assert_readable(&meta, [0]);
+        meta.write(&[Batch::new()], Durability::Synced).unwrap();
+    }
+}
+
+#[test]
+fn missing_blob_file_is_never_reported_as_a_missing_row() {
+    let directory = tempfile::tempdir().unwrap();
+    put(&open(directory.path(), InlineStorage::BlobFiles), [0], BODY_BYTES);
+    std::fs::remove_file(files(directory.path(), ".blob").pop().unwrap()).unwrap();
+
+    let opened = RocksMeta::open(directory.path(), MetaOptions::default());
+    let read = opened.and_then(|meta| meta.get(Family::Inline, &key(0)));
+
+    assert!(read.is_err(), "{read:?}");
+}
+
+#[test]
+fn write_stall_is_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::Tables);
+    let stall_early = [("level0_slowdown_writes_trigger", "1")];
+    meta.database.set_options_cf(inline_table(&meta), &stall_early).unwrap();
+    assert!(!EngineStats::of(&meta.database).is_stalled);
+
+    put(&meta, [0], BODY_BYTES);
+
+    assert!(EngineStats::of(&meta.database).is_stalled);
+}

@@ -1,0 +1,82 @@
+"""The arithmetic of benchmarks/capacity.py, and the manual's copy of its results. No node is started."""
+
+import dataclasses
+import math
+import pathlib
+import random
+import runpy
+import subprocess
+import sys
+
+import pytest
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+SCRIPT = ROOT / "benchmarks" / "capacity.py"
+MODULE = runpy.run_path(str(SCRIPT))
+Inputs, Plan, Scheme = MODULE["Inputs"], MODULE["Plan"], MODULE["Scheme"]
+YEAR = 365.25 * 86400
+# A billion objects of 1 MB, on nodes with 50 TB of usable space that fetch 100 MB/s.
+ROUND = Inputs(
+    petabytes=1, objects=1e9, disks=10, disk_terabytes=10, fill=0.5, zones=3,
+    pack_mib=50e6 / 2**20, pack_live=0.75, fetch_mib=100e6 / 2**20, disk_failures=0.01, node_failures=0,
+)
+
+
+def run(*arguments):
+    return subprocess.run([sys.executable, SCRIPT, *arguments], capture_output=True, text=True, check=False)
+
+
+def test_replicas():
+    plan = Plan(ROUND, Scheme.parse("3"))
+
+    assert (plan.raw_bytes, plan.nodes, plan.clusters, plan.partitions) == (3e15, 60, 1, 4096)
+    assert plan.rows == pytest.approx(50e6 * 4)
+    assert plan.disk_rebuild == pytest.approx(50_000)
+    assert plan.node_rebuild == pytest.approx(1800 + 500_000 / 19)
+    assert plan.object_loss == pytest.approx(3 * 0.01 * (0.01 * 50_000 / YEAR) ** 2, rel=1e-6, abs=0)
+    assert plan.any_loss == pytest.approx(4096 * 3 * 0.1 * (0.1 * 50_000 / YEAR) ** 2, rel=1e-4, abs=0)
+
+
+def test_small_objects_are_packed_and_a_rebuild_reads_k_fragments():
+    plan = Plan(ROUND, Scheme.parse("4+2"))
+
+    assert (plan.raw_bytes, plan.nodes) == (pytest.approx(2e15), 40)
+    assert plan.rows == pytest.approx((5e9 + 3 * 6 * 1e15 / 0.75 / 50e6) / 40)
+    assert plan.disk_rebuild == pytest.approx(4 * 50_000)
+
+
+def test_large_objects_have_their_own_extents():
+    plan = Plan(dataclasses.replace(ROUND, objects=1e7), Scheme.parse("4+2"))
+
+    assert (plan.raw_bytes, plan.extents) == (1.5e15, 2e7)
+
+
+def test_more_than_440_nodes_form_several_clusters():
+    plan = Plan(dataclasses.replace(ROUND, petabytes=10, objects=1e10), Scheme.parse("3"))
+
+    assert (plan.nodes, plan.clusters, plan.cluster_nodes) == (600, 2, 300)
+
+
+def test_loss_formula_matches_a_simulation_of_failures():
+    scheme, repair, years = Scheme(4, 2), 0.01, 100_000
+    randomness, now, repaired, fatal = random.Random(1), 0.0, [0.0] * scheme.width, 0
+    while now < years:
+        now += randomness.expovariate(scheme.width)
+        repaired[randomness.randrange(scheme.width)] = now + repair
+        fatal += sum(time > now for time in repaired) > scheme.parity
+
+    assert math.isclose(fatal / years, MODULE["fatal_failures"](scheme, 1, repair), rel_tol=0.2)
+
+
+def test_manual_shows_the_results_of_the_script():
+    page = (ROOT / "docs" / "operations" / "capacity-planning.md").read_text()
+
+    assert run().stdout in page
+    assert "\n".join(run("--fetch-mib", "1024").stdout.splitlines()[-4:]) in page
+
+
+@pytest.mark.parametrize("arguments", ["--fill 1.5", "--objects 0", "--disks nan", "--objects 1e15", "1+2", "0"])
+def test_invalid_input_is_rejected(arguments):
+    result = run(*arguments.split())
+
+    assert (result.returncode, result.stdout) == (2, "")
