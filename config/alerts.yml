@@ -168,6 +168,11 @@ groups:
         for: 1h
         annotations:
           summary: "The cluster has {{ $value }} of at most 32,768 ranges. Delete unused buckets, or raise index.split_size."
+      - alert: QuoratePackingFails
+        expr: increase(quorate_packing_failures_total[30m]) > 0 and increase(quorate_packed_bytes_total[30m]) == 0
+        for: 1h
+        annotations:
+          summary: "Packing on this node keeps failing and makes no progress. Run 'quorate workers' for the cause."
       - alert: QuorateSecretMismatch
         expr: quorate_peer_secret_mismatches > 0
         for: 5m

@@ -55,6 +55,7 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
             "uploads",
             "values",
             "rotation",
+            "pack",
             "gc",
             "reencode",
             "start",

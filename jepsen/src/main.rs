@@ -183,7 +183,7 @@ struct NotLinearizableArgs {
 #[derive(clap::Args)]
 struct RunArgs {
     /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
-    /// multipart, siblings, kv-register or versions.
+    /// multipart, siblings, kv-register, versions or packing.
     workload: Workload,
     /// Faults to inject: any of the letters scmdprxo, fault names joined with `+`, or none.
     mix: Mix,

@@ -121,7 +121,7 @@ impl NodeLocation {
              [peer]\nlisten = \"{own}\"\nadvertise = \"{own}\"\n\n\
              [s3]\nlisten = \"{s3}\"\nregion = \"{REGION}\"\n\n\
              [kv]\nlisten = \"{kv}\"\n\n\
-             [admin]\nlisten = \"{admin}\"\ntoken = \"{TOKEN}\"\n\n{rest}",
+             [admin]\nlisten = \"{admin}\"\ntoken = \"{TOKEN}\"\n\n{rest}{packing}",
             data = self.data.display(),
             peers = others.join(", "),
             cluster = tuning.cluster_settings(),
@@ -129,6 +129,7 @@ impl NodeLocation {
             kv = self.kv,
             admin = self.admin,
             rest = tuning.other_sections(),
+            packing = tuning.packing_sections(),
         )
     }
 }
@@ -144,25 +145,39 @@ pub enum Tuning {
     Hasty,
     /// Like `Hasty`, and members are marked out and taken back in within seconds.
     Healing,
+    /// Like `Hasty`, but objects are erasure-coded, and small ones are packed after a second.
+    Packing,
+    /// The combination of `Healing` and `Packing`.
+    HealingAndPacking,
 }
 
 impl Tuning {
     const fn cluster_settings(self) -> &'static str {
         match self {
             Self::Usual => "",
-            Self::Hasty | Self::Healing => "partitions = 64\n",
+            _ => "partitions = 64\n",
+        }
+    }
+
+    const fn packing_sections(self) -> &'static str {
+        match self {
+            Self::Usual | Self::Hasty | Self::Healing => "",
+            Self::Packing | Self::HealingAndPacking => {
+                "\n[classes.STANDARD]\ncode = \"2+1\"\n\n\
+                 [packing]\nage = \"1s\"\nsize = \"1MiB\"\nrepack_below = 90\n"
+            }
         }
     }
 
     const fn other_sections(self) -> &'static str {
         match self {
             Self::Usual => "",
-            Self::Hasty => {
+            Self::Hasty | Self::Packing => {
                 "[limits]\nrequest_deadline = \"6s\"\n\n\
                  [repair]\ninterval = \"10s\"\npurge_lag = \"20s\"\n\n\
                  [store]\nsegment_size = \"4MiB\"\nread_grace = \"15s\"\nscrub_interval = \"10s\"\n"
             }
-            Self::Healing => {
+            Self::Healing | Self::HealingAndPacking => {
                 "[limits]\nrequest_deadline = \"6s\"\n\n\
                  [repair]\ninterval = \"10s\"\npurge_lag = \"20s\"\n\
                  out_after = \"2s\"\nin_after = \"3s\"\n\n\

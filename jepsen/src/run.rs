@@ -86,6 +86,15 @@ impl RunConfig {
         if self.mix.changes_members() { SPARES } else { 0 }
     }
 
+    fn tuning(&self) -> Tuning {
+        match (self.workload == Workload::Packing, self.mix.has(Kind::Out)) {
+            (false, false) => Tuning::Hasty,
+            (false, true) => Tuning::Healing,
+            (true, false) => Tuning::Packing,
+            (true, true) => Tuning::HealingAndPacking,
+        }
+    }
+
     /// Returns the file name stem for this run.
     #[must_use]
     pub fn stem(&self) -> String {
@@ -146,7 +155,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         nodes: config.nodes,
         spares: config.spares(),
         seed: config.seed,
-        tuning: if config.mix.has(Kind::Out) { Tuning::Healing } else { Tuning::Hasty },
+        tuning: config.tuning(),
         clocks,
     };
     let mut testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
@@ -214,6 +223,7 @@ pub fn workload_requirements(workload: Workload) -> Requirements {
         | Workload::Lww
         | Workload::List
         | Workload::Multipart
+        | Workload::Packing
         | Workload::KvRegister => suite::Workload::Register,
     };
     Requirements::usual(workload, guarantee)
@@ -240,6 +250,9 @@ impl Runner<'_> {
         let context = WorkloadContext::new(client, Arc::clone(&self.clock), locations, history);
         context.ask(testbed.cluster().members().to_vec());
         self.config.workload.prepare(&context, self.config.seed).await;
+        if self.config.workload == Workload::Packing {
+            self.await_first_pack(testbed).await?;
+        }
         let clients = self.start(&context);
         let schedule = self.schedule();
         let (own, clock) = (Arc::clone(&operator), Arc::clone(&self.clock));
@@ -281,9 +294,26 @@ impl Runner<'_> {
         if self.config.mix.has(Kind::BitFlips) || self.config.mix.has(Kind::Truncate) {
             self.scrub_for_corruption(testbed, &context).await?;
         }
+        if self.config.workload == Workload::Packing {
+            for event in ["written", "repacked", "freed"] {
+                let counts = testbed.metric(&format!("quorate_packs_{event}_total")).await?;
+                self.notes.push(format!("packs {event} per node since its start: {counts:?}"));
+            }
+        }
         let stats = testbed.switch().figures();
         self.notes.push(format!("packets between nodes: {stats:?}"));
         Ok(context)
+    }
+
+    /// Waits until a node has packed objects, so that the faults are certain to meet packs.
+    async fn await_first_pack(&self, testbed: &Testbed) -> anyhow::Result<()> {
+        let began = self.clock.monotonic();
+        while testbed.metric("quorate_packed_objects_total").await?.iter().sum::<f64>() == 0.0 {
+            let is_in_time = self.clock.monotonic().since(began) < RECOVERY_TIMEOUT;
+            anyhow::ensure!(is_in_time, "no object was packed within {RECOVERY_TIMEOUT:?}");
+            self.clock.sleep(Duration::from_millis(250)).await;
+        }
+        Ok(())
     }
 
     /// Heals all faults and waits until every remaining member is ready.

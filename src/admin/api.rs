@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::PackingStatus;
 use crate::registry::settings::{KvMode, OpenUploads, Quota, Right, StorageAmount, StorageClass};
 use crate::replication::Level;
 use crate::types::{BucketId, ClusterId, Code};
@@ -193,6 +194,9 @@ pub struct BucketInfo {
     /// The data that remains to be re-encoded; `null` in bucket lists.
     #[serde(default)]
     pub to_reencode: Option<StorageAmount>,
+    /// The small objects that are packed or wait to be packed; `null` in bucket lists.
+    #[serde(default)]
+    pub packing: Option<PackingStatus>,
     /// The permissions granted to credentials other than the bucket owner's.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,
@@ -279,6 +283,10 @@ pub struct BytesReport {
     pub copies: u8,
     /// The number of extents; 0 if the data is stored inline with the object record.
     pub extents_count: usize,
+    /// The offset in bytes at which the object's data begins in its extent, if that extent is a
+    /// pack that several objects share; `null` otherwise.
+    #[serde(default)]
+    pub pack_offset: Option<u64>,
     /// The first 64 extents.
     pub extents: Vec<ExtentInfo>,
 }

@@ -150,6 +150,7 @@ impl ClusterControl for FakeCluster {
             class: StorageClass::default(),
             kept_as: "copies".to_owned(),
             to_reencode: None,
+            packing: None,
             quota: Quota::default(),
             holds: None,
             open_uploads: None,
@@ -195,7 +196,15 @@ impl ClusterControl for FakeCluster {
 
     async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError> {
         let HistoryQuery { bucket, key } = query;
-        Ok(BytesReport { bucket, key, size: 0, copies: 3, extents_count: 0, extents: Vec::new() })
+        Ok(BytesReport {
+            bucket,
+            key,
+            size: 0,
+            copies: 3,
+            pack_offset: None,
+            extents_count: 0,
+            extents: Vec::new(),
+        })
     }
 
     async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError> {

@@ -57,6 +57,24 @@ pub struct ObjectName {
     pub sort: Bytes,
 }
 
+impl ObjectName {
+    /// The byte that separates the first and the last key in the name of a pack, which is an extent
+    /// that belongs to many objects. Object keys are UTF-8, so they never contain this byte.
+    pub(crate) const PACK_SEPARATOR: u8 = 0xff;
+
+    /// Returns whether this is the name of a pack.
+    #[must_use]
+    pub fn is_pack(&self) -> bool {
+        self.sort.contains(&Self::PACK_SEPARATOR)
+    }
+}
+
+/// Returns the format number of the records of an extent that belongs to `object`. A release without
+/// packing must reject the records of a pack, because it would free the pack as an orphan.
+pub(super) fn format_number(object: Option<&ObjectName>) -> u16 {
+    if object.is_some_and(ObjectName::is_pack) { 2 } else { 1 }
+}
+
 /// The writer of an extent and the object that it was written for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
@@ -122,6 +140,11 @@ pub(super) fn owners(n: u8, coded: Option<&ErasureCoding>) -> u8 {
 impl Format for ExtentRecord {
     const NAME: &'static str = "extent record";
     const NUMBER: u16 = 1;
+    const NEWEST: u16 = 2;
+
+    fn number(&self) -> u16 {
+        format_number(self.origin.as_ref().map(|origin| &origin.object))
+    }
 }
 
 /// The parameters of a blob write: its object, redundancy and consistency level.

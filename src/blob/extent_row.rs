@@ -11,7 +11,7 @@ use crate::codec::Format;
 use crate::replication::{Record, TableId, Version};
 use crate::types::{ExtentId, NodeId};
 
-use super::extent::{ErasureCoding, ExtentRecord, ExtentRef, ObjectName, Origin};
+use super::extent::{ErasureCoding, ExtentRecord, ExtentRef, ObjectName, Origin, format_number};
 
 /// Whether an extent should exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,6 +54,11 @@ pub struct ExtentRow {
 impl Format for ExtentRow {
     const NAME: &'static str = "extent row";
     const NUMBER: u16 = 1;
+    const NEWEST: u16 = 2;
+
+    fn number(&self) -> u16 {
+        format_number(self.object.as_ref())
+    }
 }
 
 impl ExtentRow {

@@ -168,6 +168,12 @@ impl EncodingPolicy {
         }
     }
 
+    /// Returns whether a long extent with `code` matches `class`.
+    pub(super) fn accepts(&self, class: StorageClass, code: Code) -> bool {
+        let form = ExtentForm { code: Some(code), chunks: u64::from(Code::DATA_MAX) };
+        self.classify(class, form).is_none()
+    }
+
     /// Returns how an extent differs from `class`, or `None` if it does not need re-encoding.
     pub(super) fn classify(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
         let scope = self.rules.get(&class)?.scope;

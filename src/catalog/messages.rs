@@ -13,6 +13,7 @@ use crate::types::{BucketId, ExtentId};
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
 use super::usage::{CountResult, CountedKeys, ShardUsage};
+use super::pack_state::PackingStatus;
 
 /// A peer request about objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +36,8 @@ pub(super) enum CatalogRequest {
     TakeLost { key: Bytes, lost: Bytes },
     /// Return how much of this bucket the node has yet to re-encode.
     Reencoding { bucket: BucketId },
+    /// Return the packing status of this bucket's rows that the node is responsible for.
+    Packing { bucket: BucketId },
     /// Return the queried extents that the local replicas of the object records reference.
     References { queries: Vec<ReferenceQuery> },
 }
@@ -58,6 +61,7 @@ pub(super) enum CatalogReply {
     CountedSegments { counted: Vec<CountResult> },
     Failed { error: RegistryError },
     Reencoding { left: StorageAmount },
+    Packing { status: PackingStatus },
     References { extents: Vec<ExtentId> },
 }
 

@@ -36,6 +36,8 @@ mod messages;
 mod object_keys;
 mod object_record;
 mod objects;
+mod pack;
+mod pack_state;
 mod pagination;
 mod quota_ledger;
 mod quotas;
@@ -78,6 +80,7 @@ pub use objects::{
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
+pub use pack_state::{PackSettings, PackingStatus};
 pub use records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };

@@ -95,6 +95,10 @@ impl ReencodeBacklog {
         match &object.body {
             BodyLocation::Inline { .. } | BodyLocation::Attached(_) => {}
             BodyLocation::Manifest(_) => self.record(shard, [WrittenForm::Manifest(object.class)]),
+            BodyLocation::Packed(packed) => {
+                let form = ExtentForm::of(&packed.pack);
+                self.record(shard, [WrittenForm::Extent(object.class, form)]);
+            }
             BodyLocation::Extents(extents) => {
                 let forms = extents.iter().map(|it| ExtentForm::in_body(it, extents.len()));
                 self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));

@@ -23,6 +23,7 @@ use super::error::CatalogError;
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
+use super::pack_state::PackState;
 use super::quota_ledger::QuotaLedgers;
 use super::reencode_backlog::ReencodeBacklog;
 use super::usage::UsageCache;
@@ -83,6 +84,7 @@ pub struct Catalog {
     pub(super) key_locks: Arc<RowLocks>,
     pub(super) classes: Arc<StorageClasses>,
     pub(super) backlog: Arc<ReencodeBacklog>,
+    pub(super) packing: Arc<PackState>,
     pub(super) usage_cache: Arc<UsageCache>,
     pub(super) quotas: Arc<QuotaLedgers>,
     pub(super) kms_keys: Arc<KmsKeyCache>,

@@ -9,12 +9,13 @@ use crate::codec::{decode_message, encode_message};
 use crate::env::Worker;
 use crate::net::{HandlerError, Message};
 use crate::registry::Registry;
-use crate::replication::{Coordinator, Tables};
+use crate::replication::{Coordinator, Repair, Tables};
 
 use super::classes::StorageClasses;
 use super::gc::GcSettings;
 use super::key_messages::KeyRequest;
 use super::messages::{CatalogReply, CatalogRequest};
+use super::pack_state::PackSettings;
 use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{BodyLimiter, Catalog, CatalogLimits};
 use super::usage::{CountResult, CountedKeys};
@@ -73,6 +74,7 @@ impl Catalog {
             key_locks: Arc::default(),
             classes: Arc::new(classes),
             backlog: Arc::clone(&write_hook.backlog),
+            packing: Arc::clone(&write_hook.packing),
             usage_cache: Arc::default(),
             quotas: Arc::default(),
             kms_keys: Arc::default(),
@@ -91,6 +93,20 @@ impl Catalog {
             gc.orphan_worker(settings.read_grace),
             gc.lifecycle_worker(settings.lifecycle_day),
         ]
+    }
+
+    /// Returns the background workers that pack small objects and reclaim the space of packs.
+    /// Pausing `repair` also pauses packing and repacking.
+    #[must_use]
+    pub fn packing_workers(
+        &self,
+        settings: PackSettings,
+        collection: GcSettings,
+        repair: &Arc<Repair>,
+    ) -> Vec<Worker> {
+        let collector = self.garbage_collector().pack_collector((collection, settings), repair);
+        let packer = settings.enabled.then(|| self.packer(settings, repair));
+        packer.into_iter().chain([collector]).collect()
     }
 
     /// Handles a request from a peer.
@@ -128,6 +144,9 @@ impl Catalog {
             }
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
+            }
+            CatalogRequest::Packing { bucket } => {
+                Ok(CatalogReply::Packing { status: self.packing.status_of(bucket) })
             }
             CatalogRequest::References { queries } => {
                 let extents = self.garbage_collector().local_references(queries).await;

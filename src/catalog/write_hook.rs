@@ -12,6 +12,7 @@ use crate::store::{Batch, Rows};
 use super::gc::queue_garbage;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
+use super::pack_state::PackState;
 use super::reencode_backlog::ReencodeBacklog;
 use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
@@ -23,6 +24,7 @@ pub struct CatalogWriteHook {
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<ReencodeBacklog>,
+    pub(super) packing: Arc<PackState>,
 }
 
 impl CatalogWriteHook {
@@ -31,7 +33,13 @@ impl CatalogWriteHook {
     #[must_use]
     pub fn new(rows: Rows, context: Arc<NodeContext>, local: Arc<RegistryCache>) -> Arc<Self> {
         let lost_writes = LostWrites::new(rows, Arc::clone(&context), local);
-        Arc::new(Self { context, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
+        Arc::new(Self {
+            context,
+            lost_writes,
+            key_fences: Arc::default(),
+            backlog: Arc::default(),
+            packing: Arc::default(),
+        })
     }
 
     /// Returns this hook for each table to which it applies.
@@ -60,6 +68,7 @@ impl WriteHook for CatalogWriteHook {
             let incoming = decode_format::<ObjectRow>(change.incoming)?;
             if let Some(object) = &incoming.object {
                 self.backlog.record_object(&change.row.routing, object);
+                self.packing.record_object(incoming.bucket, object);
             }
             self.lost_writes.record_conflict(change, incoming, batch)?;
         } else if change.row.table == TableId::Uploads

@@ -223,7 +223,7 @@ pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
             let objects = counted(remaining.objects, "object");
             format!("  {:<13} {} in {objects}\n", "To re-encode", ByteCount(remaining.bytes))
         });
-    let usage = usage + &to_reencode.unwrap_or_default();
+    let usage = usage + &to_reencode.unwrap_or_default() + &render_packing(bucket);
     let grants = bucket.grants.iter().map(|grant| {
         let name = grant.name.as_deref().unwrap_or("a deleted credential");
         let key = grant.access_key_id.as_deref().unwrap_or("-");
@@ -241,6 +241,21 @@ pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
         false => String::new(),
     };
     format!("Bucket {}\n{}{usage}{uploads}{grants}{next}", bucket.name, lines.concat())
+}
+
+/// Renders the lines about packed objects, which are empty if the bucket has nothing to pack.
+fn render_packing(bucket: &BucketInfo) -> String {
+    let Some(status) = &bucket.packing else { return String::new() };
+    let amount = |StorageAmount { bytes, objects }| {
+        (objects > 0).then(|| format!("{} in {}", ByteCount(bytes), counted(objects, "object")))
+    };
+    let lines = [
+        ("Packed", amount(status.packed)),
+        ("To pack", amount(status.pending)),
+        ("Packing waits", status.wait_reason.clone()),
+    ];
+    let line = |(name, value): (&str, Option<String>)| Some(format!("  {name:<13} {}\n", value?));
+    lines.into_iter().filter_map(line).collect()
 }
 
 /// Renders a bucket after a change of its consistency level.

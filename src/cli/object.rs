@@ -67,6 +67,9 @@ fn render_bytes(report: &BytesReport) -> String {
         text.push_str(&format!("Stored inline with the object record ({copies}).\n"));
         return text;
     }
+    if let Some(offset) = report.pack_offset {
+        text.push_str(&format!("Packed with other objects, at offset {offset} of this extent.\n"));
+    }
     let mut table = Table::new(&["Extent", ">Bytes", "Stored as", "Nodes"]);
     for extent in &report.extents {
         let copies = || copies.clone();
@@ -159,6 +162,7 @@ mod tests {
             size: 600_000,
             copies: 3,
             extents_count: 1,
+            pack_offset: None,
             extents: vec![extent],
         };
 

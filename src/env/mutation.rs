@@ -191,6 +191,28 @@ mutations! {
     UsageFromIncompleteReplica = "usage-from-incomplete-replica",
     /// A manifest or a short extent of an erasure-coded object is replicated.
     ShortExtentReplicated = "short-extent-replicated",
+    /// A record takes the copy of a body even if it no longer references that body.
+    SwapAnyBody = "swap-any-body",
+    /// Objects of buckets that are not strong are packed.
+    PackAnyLevel = "pack-any-level",
+    /// Records reference a pack before all of its fragments are stored.
+    PackBeforeFragments = "pack-before-fragments",
+    /// Records are updated under the current time instead of the start time of their pack.
+    PackSwapsLate = "pack-swaps-late",
+    /// A pack is freed before the purge watermarks of its members have passed its start time.
+    PackFreedEarly = "pack-freed-early",
+    /// The review of a pack reads only its first member.
+    PackAsksOneMember = "pack-asks-one-member",
+    /// The review of a pack ignores noncurrent versions.
+    PackIgnoresVersions = "pack-ignores-versions",
+    /// A pack is freed without waiting for replicas that are down.
+    PackFreedByMajority = "pack-freed-by-majority",
+    /// A pack is freed as soon as it is found unreferenced.
+    PackFreedWithoutGrace = "pack-freed-without-grace",
+    /// Packing continues when the disks are nearly full.
+    PackOnFullDisks = "pack-on-full-disks",
+    /// Packs are written although a member runs a release without packing.
+    PackForOldMembers = "pack-for-old-members",
 }
 
 #[cfg(not(feature = "mutations"))]

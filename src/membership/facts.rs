@@ -45,6 +45,8 @@ pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
 /// The node's count of objects that would not survive the loss of a zone. Releases that cannot
 /// re-encode objects do not publish this fact.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
+/// The name of a bucket in which the node's packer keeps failing. Otherwise, the value is empty.
+pub const PACKING_STALLED: &str = "packing_stalled";
 /// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a cluster plan waits for the node's
 /// re-encoding job. Otherwise, the value is empty.
 pub const REENCODING: &str = "reencoding";

@@ -165,6 +165,7 @@ impl RunningNode {
         .context("cannot start the node")?;
         node.topology.configure_healing(config.repair.healing());
         node.topology.set_split_size(config.index.split_size);
+        node.start_packing(config.packing.settings());
         if let Some(vault) = VaultClient::of(&config.vault, &node)? {
             node.workers.start([vault.watcher()]);
             node.catalog.rely_on_keeper(vault);

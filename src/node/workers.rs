@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use crate::catalog::PackSettings;
 use crate::env::{NextStep, Step, Worker, blocking};
 
 use super::metrics;
@@ -42,6 +43,12 @@ impl Node {
             self.disk_watcher(),
             self.stats_publisher(),
         ]);
+    }
+
+    /// Starts the workers that pack small objects and reclaim the space of packs. Call this once.
+    pub fn start_packing(&self, settings: PackSettings) {
+        let collection = self.settings.collection;
+        self.workers.start(self.catalog.packing_workers(settings, collection, &self.repair));
     }
 
     fn checkpointer(self: &Arc<Self>) -> Worker {

@@ -38,6 +38,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ),
     ("Object data", &["extents_", "fetch", "reads_shared_", "read_ahead_"]),
     ("Data integrity", &["scrub", "inline_", "objects_at_risk", "lost_"]),
+    ("Packing", &["pack"]),
     ("Re-encoding", &["reencod", "zone_unsafe_"]),
     (
         "Garbage collection and lifecycle",

@@ -7,6 +7,7 @@ mod counters;
 mod creators;
 mod kv_registers;
 mod lists;
+mod packing;
 mod registers;
 mod sets;
 mod siblings;
@@ -56,9 +57,11 @@ pub enum Workload {
     KvRegister,
     /// Versioned objects whose versions are deleted individually.
     Versions,
+    /// Reads, writes and deletes of objects that the nodes pack and repack.
+    Packing,
 }
 
-const NAMES: [(Workload, &str); 12] = [
+const NAMES: [(Workload, &str); 13] = [
     (Workload::Register, "register"),
     (Workload::CasRegister, "cas-register"),
     (Workload::Creators, "creators"),
@@ -71,6 +74,7 @@ const NAMES: [(Workload, &str); 12] = [
     (Workload::Siblings, "siblings"),
     (Workload::KvRegister, "kv-register"),
     (Workload::Versions, "versions"),
+    (Workload::Packing, "packing"),
 ];
 
 /// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
@@ -142,6 +146,9 @@ impl Workload {
 
     /// Writes the initial data before any fault starts.
     pub async fn prepare(self, context: &Arc<WorkloadContext>, seed: u64) {
+        if self == Self::Packing {
+            packing::write_initial(context, seed).await;
+        }
         if self.has_write_once_objects() {
             write_once::write_initial(context, seed).await;
         }
@@ -171,6 +178,7 @@ impl Workload {
                 Self::Multipart => worker.multipart_step(node).await,
                 Self::Siblings => siblings::step(&mut worker, node).await,
                 Self::KvRegister => kv_registers::step(&mut worker, node).await,
+                Self::Packing => packing::step(&mut worker, node).await,
                 Self::Versions => versions::step(&mut worker, node).await,
             }
             worker.rest(PAUSE).await;
@@ -203,6 +211,7 @@ impl Workload {
             Self::Multipart => worker.read_uploads(node).await,
             Self::Siblings => siblings::read_all(worker, node).await,
             Self::KvRegister => kv_registers::read_all(worker, node).await,
+            Self::Packing => packing::read_all(worker, node).await,
             Self::Versions => versions::read_all(worker, node).await,
         }
     }

@@ -64,6 +64,12 @@ pub fn generate_erasure_plan(seed: Seed, span: Duration) -> Plan {
     Plan { code, ..generate_workload_plan(seed, span, ERASURE_WORKLOADS) }
 }
 
+/// Generates a plan for the `packs` scenario with membership changes.
+#[must_use]
+pub fn generate_packs_plan(seed: Seed, span: Duration) -> Plan {
+    generate_workload_plan(seed, span, &["packs"])
+}
+
 fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     let inner = pick_workload(seed, names);
     let base = (inner.draw)(seed, span);

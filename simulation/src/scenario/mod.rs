@@ -9,6 +9,7 @@ pub mod healing;
 pub mod health;
 pub mod members;
 pub mod objects;
+pub mod packs;
 pub mod phases;
 mod plan;
 pub mod register;
@@ -109,6 +110,18 @@ pub const ALL: &[Scenario] = &[
         about: "like 'objects', with erasure coding for large objects",
         draw: objects::generate_erasure_plan,
         run: objects::run,
+    },
+    Scenario {
+        name: "packs",
+        about: "clients overwrite and delete small objects while the nodes pack and repack them",
+        draw: packs::generate_plan,
+        run: packs::run,
+    },
+    Scenario {
+        name: "moved-packs",
+        about: "like 'packs', while machines are added, removed, replaced and resized",
+        draw: members::generate_packs_plan,
+        run: packs::run,
     },
     Scenario {
         name: "disks",

@@ -83,9 +83,12 @@ pub(in crate::blob) async fn deliver_erasure_coded(
     let reader = Arc::new(ErasureReader::begin(fragments, placed, code)?);
     let mut progress = ReadProgress::new(placed.extent, range);
     let (mut unrequested, mut in_flight) = (progress.chunks(), VecDeque::new());
+    // A request covers the same stripes of every fragment that it reads. A short read therefore
+    // requests each stripe separately, or it would transfer chunks outside its range.
+    let stripes = if unrequested.len() < WINDOW_CHUNKS { 1 } else { window_stripes(code) };
     loop {
         while in_flight.len() < WINDOWS_IN_FLIGHT_MAX && !unrequested.is_empty() {
-            let end = window_end(code, unrequested.start).min(unrequested.end);
+            let end = window_end(code, stripes, unrequested.start).min(unrequested.end);
             let capacity =
                 sink.capacity(if in_flight.is_empty() { end - unrequested.start } else { 0 }).await;
             let until = progress.chunks().start.saturating_add(capacity).min(end);
@@ -112,9 +115,9 @@ fn window_stripes(code: Code) -> u32 {
     u32::try_from(WINDOW_CHUNKS / code.data()).unwrap_or(1).max(1)
 }
 
-/// Returns the first chunk after the window that contains `chunk`.
-fn window_end(code: Code, chunk: u32) -> u32 {
-    let chunks = window_stripes(code) * u32::try_from(code.data()).unwrap_or(1);
+/// Returns the first chunk after the window of `stripes` stripes that contains `chunk`.
+fn window_end(code: Code, stripes: u32, chunk: u32) -> u32 {
+    let chunks = stripes * u32::try_from(code.data()).unwrap_or(1);
     (chunk / chunks + 1).saturating_mul(chunks)
 }
 

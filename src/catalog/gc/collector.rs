@@ -36,6 +36,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
 use crate::catalog::error::CatalogError;
 use crate::catalog::objects::load_manifest;
+use crate::catalog::pack::NOTES_PREFIX;
 use crate::catalog::rows::VersionName;
 use crate::catalog::service::ReplicationParams;
 use crate::causality::HybridTime;
@@ -197,11 +198,7 @@ impl GarbageCollector {
             tracing::warn!(%error, "garbage collection pass failed");
         }
         let settings = state.settings;
-        let now = self.catalog.coordinator.site().clock.monotonic();
-        if self.is_low_on_space().await {
-            state.low_space_at = Some(now);
-        }
-        let is_low_on_space = state.low_space_at.is_some_and(|at| now.since(at) < LOW_SPACE_HOLD);
+        let is_low_on_space = self.was_low_on_space(&mut state.low_space_at).await;
         let grace = if is_low_on_space { settings.read_grace_min } else { settings.read_grace };
         state.delays = Some(GcDelays {
             grace,
@@ -215,6 +212,16 @@ impl GarbageCollector {
         let pause = pause_limit.clamp(Duration::from_millis(500), Duration::from_secs(30));
         let scan_time = state.scan_time * (SCAN_TIME_DIVISOR - 1);
         NextStep::after(pause.max(pause_limit.min(scan_time))).telling(&collected)
+    }
+
+    /// Returns whether free space is low or recently was. `low_space_at` is the last time at which
+    /// the caller found it low.
+    pub(super) async fn was_low_on_space(&self, low_space_at: &mut Option<Monotonic>) -> bool {
+        let now = self.catalog.coordinator.site().clock.monotonic();
+        if self.is_low_on_space().await {
+            *low_space_at = Some(now);
+        }
+        low_space_at.is_some_and(|at| now.since(at) < LOW_SPACE_HOLD)
     }
 
     async fn is_low_on_space(&self) -> bool {
@@ -281,7 +288,8 @@ impl GarbageCollector {
         let page = rows.scan_with(move |meta| {
             let mut rows: Vec<(GcEntryKey, Bytes)> = Vec::new();
             let mut next = None;
-            meta.scan(Family::Unrefs, &KeyRange { start, end: None }, &mut |key, value| {
+            let range = KeyRange { start, end: Some(NOTES_PREFIX.to_vec()) };
+            meta.scan(Family::Unrefs, &range, &mut |key, value| {
                 let Some(name) = GcEntryKey::parse(key) else {
                     tracing::error!("skipped a garbage collection entry with an invalid key");
                     return Visit::Next;
@@ -492,7 +500,7 @@ impl GarbageCollector {
     }
 
     /// Frees an extent and updates the metrics.
-    async fn free(
+    pub(super) async fn free(
         &self,
         object: &ObjectName,
         n: usize,
@@ -558,7 +566,7 @@ fn row_of(object: &ObjectName, candidate: &Candidate) -> RowKey {
     let id = candidate.extent.id;
     match candidate.role {
         ExtentRole::Attached => extent_row(object.routing.clone(), id),
-        ExtentRole::Standalone | ExtentRole::Manifest => {
+        ExtentRole::Standalone | ExtentRole::Manifest | ExtentRole::Pack(_) => {
             extent_row(Bytes::copy_from_slice(id.as_bytes()), id)
         }
     }

@@ -1,5 +1,5 @@
 //! Garbage collection and lifecycle rules. Background workers free unreferenced extents, delete
-//! closed uploads, and expire or transition objects.
+//! closed uploads, reclaim the space of packs, and expire or transition objects.
 
 mod cleanup;
 mod collector;
@@ -8,6 +8,7 @@ mod key_references;
 mod known_references;
 mod lifecycle;
 mod orphans;
+mod packs;
 mod queue;
 mod stranded;
 mod transitions;

@@ -21,6 +21,8 @@
 //! - *A partition is split.* The new partition has no progress, so its extents are checked again.
 //! - *A bucket is deleted while it has uploads.* Its extents are checked immediately, because they
 //!   are no longer referenced.
+//! - *The extent is a pack.* Its members are checked instead of one key. An unreferenced pack gets a
+//!   note, and the pack collector repeats the check under its stricter rules.
 //! - *This node crashes during a pass.* The progress of each partition is stored only after a
 //!   complete pass.
 //! - *An extent's row was purged before this node registered its data.* The same rule applies, and
@@ -37,6 +39,7 @@ use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
 use crate::catalog::error::CatalogError;
 use crate::catalog::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
 use crate::catalog::objects::load_manifest;
+use crate::catalog::pack::{PackNote, PackRef};
 use crate::catalog::service::ReplicationParams;
 use crate::catalog::versions::minus_clock_skew;
 use crate::causality::HybridTime;
@@ -291,7 +294,7 @@ impl GarbageCollector {
 
     /// Returns the purge watermark of a partition. Queries the partition's replicas if this node is
     /// not one of them.
-    async fn purge_watermark_of(
+    pub(super) async fn purge_watermark_of(
         &self,
         partition: Partition,
         n: usize,
@@ -325,8 +328,9 @@ impl GarbageCollector {
             n: suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1),
             extents: suspects.iter().map(|suspect| suspect.candidate.extent.id).collect(),
         };
-        // The object records of a deleted bucket do not count as references.
-        let live = suspects.iter().filter(|(object, _)| !self.is_in_deleted_bucket(object));
+        // The object records of a deleted bucket do not count as references, and a pack has none.
+        let live =
+            suspects.iter().filter(|(it, _)| !it.is_pack() && !self.is_in_deleted_bucket(it));
         let queries = live.map(query).collect();
         let referenced = self.known_references(queries).await;
         suspects.retain(|_, suspects| {
@@ -359,9 +363,18 @@ impl GarbageCollector {
             {
                 continue;
             }
+            let n = u8::try_from(n).unwrap_or(u8::MAX);
+            if object.is_pack() {
+                if !self.has_pack_note(id).await? {
+                    let note =
+                        PackNote::dropped(candidate.extent, (object.clone(), n), length, since);
+                    note.store(&mut batch)?;
+                }
+                continue;
+            }
             let row = GcEntry {
                 kind: GcEntryKind::Extent { length, role, code },
-                n: u8::try_from(n).unwrap_or(u8::MAX),
+                n,
                 since,
                 referrers: referrers(started_at),
             };
@@ -397,13 +410,16 @@ impl GarbageCollector {
         n: usize,
         suspects: &[OrphanCandidate],
     ) -> Result<BTreeSet<ExtentId>, CatalogError> {
+        let replication = ReplicationParams { n, level: Level::Strict };
+        if object.is_pack() {
+            return self.referenced_packs(object, replication, suspects).await;
+        }
         let no_quorum = || {
             let reason = "the object record is not yet stored on a quorum of replicas".to_owned();
             CatalogError::Internal { reason }
         };
         let referrers: Vec<_> =
             suspects.iter().map(|suspect| self.referrers(object, suspect.started_at)).collect();
-        let replication = ReplicationParams { n, level: Level::Strict };
         let references = self
             .references_of_key(object, replication, referrers.into_iter())
             .await?
@@ -420,6 +436,27 @@ impl GarbageCollector {
             referenced_extents.extend(extents.iter().map(|extent| extent.id));
         }
         Ok(referenced_extents)
+    }
+
+    /// Returns the referenced packs among `suspects`, which all have the name `name`.
+    async fn referenced_packs(
+        &self,
+        name: &ObjectName,
+        replication: ReplicationParams,
+        suspects: &[OrphanCandidate],
+    ) -> Result<BTreeSet<ExtentId>, CatalogError> {
+        let mut referenced = BTreeSet::new();
+        if self.is_in_deleted_bucket(name) {
+            return Ok(referenced);
+        }
+        for suspect in suspects {
+            let extent = suspect.candidate.extent;
+            let pack = PackRef { extent, shard: &name.routing, replication };
+            if Box::pin(self.catalog.is_pack_referenced(pack, name)).await? {
+                referenced.insert(extent.id);
+            }
+        }
+        Ok(referenced)
     }
 
     /// Deletes local extent data whose row was purged, if the extent is unreferenced.

@@ -15,6 +15,9 @@
 //!   objects.
 //! - A version may reference extents that are newer than itself, if it was moved to another storage
 //!   class.
+//!
+//! A pack is the exception: it belongs to many keys. A dropped reference to a pack therefore stores
+//! a [`PackNote`] for the pack collector instead of a queue entry.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +25,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::blob::{ExtentRef, ObjectName};
+use crate::catalog::pack::PackNote;
 use crate::catalog::row_keys::parse_upload_or_part_key;
 use crate::catalog::rows::{
     BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow,
@@ -48,6 +52,9 @@ pub(in crate::catalog) enum ExtentRole {
     /// A piece of the manifest, which lists the body's extents.
     #[serde(rename = "m")]
     Manifest,
+    /// A pack, of which the body occupies this many bytes. A queue entry never has this role.
+    #[serde(rename = "p")]
+    Pack(u64),
 }
 
 /// The properties of a referenced extent.
@@ -177,6 +184,7 @@ pub(super) fn extents_of_body(body: &BodyLocation) -> ReferencedExtents {
         BodyLocation::Attached(extent) => with_role(&[*extent], ExtentRole::Attached),
         BodyLocation::Extents(extents) => with_role(extents, ExtentRole::Standalone),
         BodyLocation::Manifest(list) => with_role(list, ExtentRole::Manifest),
+        BodyLocation::Packed(packed) => with_role(&[packed.pack], ExtentRole::Pack(packed.length)),
     }
 }
 
@@ -333,9 +341,28 @@ pub(in crate::catalog) fn queue_garbage(
         };
         (object, if is_moved_to_row { ReferencedExtents::new() } else { unreferenced }, referrers)
     };
+    queue_extents(change, (&object, referrers), unreferenced, now, batch)
+}
+
+/// Adds a queue entry or a pack note to `batch` for each extent that `object` no longer references.
+fn queue_extents(
+    change: &Change<'_>,
+    (object, referrers): (&ObjectName, Referrers),
+    unreferenced: ReferencedExtents,
+    now: HybridTime,
+    batch: &mut Batch,
+) -> Result<(), ReplicationError> {
     for (id, ReferencedExtent { length, code, role }) in unreferenced {
-        let kind = GcEntryKind::Extent { length, role, code };
-        put(&object, *id.as_bytes(), (kind, Some(referrers)))?;
+        if let ExtentRole::Pack(dead) = role {
+            let pack = ExtentRef { id, length, code };
+            let note = PackNote::dropped(pack, (object.clone(), change.n), dead, now);
+            note.store(batch).map_err(|error| corrupt_error(&error))?;
+            continue;
+        }
+        let (partition, kind) = (change.partition, GcEntryKind::Extent { length, role, code });
+        let key = GcEntryKey { partition, object: object.clone(), id: *id.as_bytes() }.key();
+        let entry = GcEntry { kind, n: change.n, since: now, referrers: Some(referrers) };
+        batch.put(Family::Unrefs, key, encode_format(&entry).map_err(|it| corrupt_error(&it))?);
     }
     Ok(())
 }

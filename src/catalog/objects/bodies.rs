@@ -252,7 +252,8 @@ impl Catalog {
         Ok(BodyLocation::Manifest(writer.finish().await?))
     }
 
-    /// Returns the extents of a body, loading its manifest if it has one.
+    /// Returns the extents of a body, loading its manifest if it has one. The extent of a packed
+    /// body is the whole pack.
     pub(in crate::catalog) async fn extents_of(
         &self,
         bucket: &BucketRecord,
@@ -261,6 +262,7 @@ impl Catalog {
         match location {
             BodyLocation::Extents(extents) => Ok(extents.clone()),
             BodyLocation::Attached(extent) => Ok(vec![*extent]),
+            BodyLocation::Packed(packed) => Ok(vec![packed.pack]),
             BodyLocation::Inline { .. } => Ok(Vec::new()),
             BodyLocation::Manifest(list) => {
                 load_manifest(&self.blobs, list, usize::from(bucket.n)).await

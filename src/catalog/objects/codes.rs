@@ -27,7 +27,11 @@ impl Catalog {
 
     /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
     /// partition's replicas depend on the codes in use.
-    async fn register_code(&self, object: &ObjectName, code: Code) -> Result<(), CatalogError> {
+    pub(in crate::catalog) async fn register_code(
+        &self,
+        object: &ObjectName,
+        code: Code,
+    ) -> Result<(), CatalogError> {
         let bucket = bucket_of(&object.routing).and_then(|id| self.registry.bucket_by_id(id));
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
         if !bucket.settings.codes.contains(&code) {

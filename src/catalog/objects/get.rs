@@ -9,7 +9,7 @@ use crate::blob::{Blobs, ExtentRef};
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
 use crate::catalog::records::ObjectRecord;
-use crate::catalog::rows::{BodyLocation, StoredObject, VersionId};
+use crate::catalog::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::FoundVersion;
 use crate::cipher::Decryptor;
@@ -133,6 +133,7 @@ impl ObjectReader {
             BodyLocation::Extents(extents) => Box::pin(
                 self.blobs.reader().read(extents, self.n, range).map_err(CatalogError::from),
             ),
+            BodyLocation::Packed(packed) => self.read_packed(packed, range),
             BodyLocation::Manifest(manifest) => {
                 let (blobs, manifest, n) = (self.blobs.clone(), manifest.clone(), self.n);
                 let opened = async move {
@@ -144,6 +145,20 @@ impl ObjectReader {
                 Box::pin(once(opened).try_flatten())
             }
         }
+    }
+
+    /// Streams `range` of a packed body. It never reads beyond the body, where the data of other
+    /// objects begins.
+    fn read_packed(&self, packed: &PackedBody, range: Range<u64>) -> ByteStream {
+        let PackedBody { pack, offset, length } = *packed;
+        if range.end > length || offset.saturating_add(length) > pack.length {
+            let reason = "the packed data is shorter than the object record specifies".into();
+            return Box::pin(once(std::future::ready(Err(CatalogError::BytesUnavailable {
+                reason,
+            }))));
+        }
+        let range = offset + range.start..offset + range.end;
+        Box::pin(self.blobs.reader().read(&[pack], self.n, range).map_err(CatalogError::from))
     }
 
     fn inline_range(&self, range: Range<u64>) -> Result<Bytes, CatalogError> {

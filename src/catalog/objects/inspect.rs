@@ -164,6 +164,7 @@ impl StoredVersion {
             BodyLocation::Attached(extent) => {
                 vec![RoutedExtent { extent: *extent, routing: self.row.routing.clone() }]
             }
+            BodyLocation::Packed(packed) => vec![by_id(&packed.pack)],
             BodyLocation::Extents(all) | BodyLocation::Manifest(all) => {
                 all.iter().map(by_id).collect()
             }

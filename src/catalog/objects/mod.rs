@@ -1,6 +1,7 @@
 //! Object operations: PUT, GET, listing and deletion, in both versioned and unversioned buckets.
 
 mod bodies;
+mod body_swap;
 mod change;
 mod codes;
 mod delete;
@@ -25,7 +26,7 @@ pub use placement::{BodyPlacement, ExtentPlacement};
 pub use settings::ObjectSettingsChange;
 
 pub(super) use bodies::{StoredBody, extent_write_params};
+pub(super) use body_swap::BodySwap;
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
-pub(super) use transition::VersionTarget;

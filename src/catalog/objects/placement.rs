@@ -56,6 +56,15 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<BodyPlacement, CatalogError> {
+        Ok(self.body_placement(bucket, key).await?.0)
+    }
+
+    /// Works like [`Catalog::kept_body`], and also returns the offset of a packed body in its pack.
+    pub(crate) async fn body_placement(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<(BodyPlacement, Option<u64>), CatalogError> {
         let object = self.find_version(bucket, key, None, ReadDetail::Record).await?.object;
         let all = self.extents_of(bucket, &object.body).await?;
         let is_attached = matches!(object.body, BodyLocation::Attached(_));
@@ -70,6 +79,10 @@ impl Catalog {
             extents.push(ExtentPlacement { extent: *extent, owners: replicas });
         }
         let (size, copies, extents_count) = (object.size, self.replicas_of(bucket), all.len());
-        Ok(BodyPlacement { size, copies, extents_count, extents })
+        let pack_offset = match object.body {
+            BodyLocation::Packed(packed) => Some(packed.offset),
+            _ => None,
+        };
+        Ok((BodyPlacement { size, copies, extents_count, extents }, pack_offset))
     }
 }

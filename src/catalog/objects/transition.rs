@@ -27,7 +27,7 @@ use futures_util::StreamExt as _;
 use crate::blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
 use crate::catalog::error::CatalogError;
 use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::rows::{ObjectRow, StoredObject, VersionId};
+use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::ListedVersion;
 use crate::causality::HybridTime;
@@ -99,8 +99,10 @@ impl Catalog {
             // records whose data may have been garbage collected.
             let started_at = self.coordinator.site().start_time();
             let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
-            // Small bodies are replicated in every class.
-            let mut extents = match found.object.has_small_body(self.limits.attached_max) {
+            // The packer and the re-encoder move small and packed bodies after the class changed.
+            let stays = found.object.has_small_body(self.limits.attached_max)
+                || matches!(found.object.body, BodyLocation::Packed(_));
+            let mut extents = match stays {
                 true => Vec::new(),
                 false => self.extents_of(bucket, &found.object.body).await?,
             };
@@ -189,7 +191,11 @@ impl Catalog {
 
     /// Waits until every node of `extent` has its share, except nodes that the operator has
     /// declared lost.
-    async fn await_all_shares(&self, extent: ExtentRef, n: usize) -> Result<(), CatalogError> {
+    pub(in crate::catalog) async fn await_all_shares(
+        &self,
+        extent: ExtentRef,
+        n: usize,
+    ) -> Result<(), CatalogError> {
         let clock = &self.coordinator.site().clock;
         let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());

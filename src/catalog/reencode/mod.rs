@@ -34,11 +34,13 @@
 //!   versions, and the count visits the tables in that order.
 //! - *A PUT starts before a plan and ends after the count.* Before the PUT commits, the writer
 //!   falls back to replication for each extent whose code no longer fits.
+//! - *A body is packed.* It moves to a new pack together with its neighbours.
 //! - *A body cannot be read.* The job retries with backoff and reports the key. The body blocks a
 //!   shrinking plan unless all remaining nodes confirm that too few fragments exist to reconstruct
 //!   it.
 
 mod manifests;
+mod packs;
 mod progress;
 mod rewrite;
 mod scan;

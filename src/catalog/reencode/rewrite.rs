@@ -6,14 +6,13 @@ use std::time::Duration;
 use crate::blob::{BlobWriteParams, ExtentRef};
 use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
 use crate::catalog::error::CatalogError;
-use crate::catalog::objects::{VersionTarget, extent_write_params};
-use crate::catalog::row_keys::object_row;
-use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow};
+use crate::catalog::objects::{BodySwap, extent_write_params};
+use crate::catalog::pack::PackMember;
+use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow};
 use crate::catalog::service::Catalog;
-use crate::causality::HybridTime;
 use crate::env::{deadline_in, probe};
 use crate::registry::settings::StorageAmount;
-use crate::replication::{Level, Outcome, ReadDetail, Record, RowKey};
+use crate::replication::{Level, Outcome};
 use crate::types::ByteCount;
 
 use super::scan::{BodyRecord, ScannedBody, Shard};
@@ -34,7 +33,7 @@ pub(super) struct RewritePermit {
 /// The result of one batch.
 #[derive(Debug, Default)]
 pub(super) struct RewriteResult {
-    /// The bytes copied in the batch. The object count is one if the body is finished.
+    /// The bytes copied in the batch. The object count is the number of finished bodies.
     pub(super) amount: StorageAmount,
     /// Whether the body has more extents that can be rewritten immediately.
     pub(super) has_more: bool,
@@ -53,10 +52,18 @@ impl Catalog {
         // whose extents may have been garbage collected.
         let started_at = self.coordinator.site().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
-            matches!(body.location, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
+            !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
                 && !matches!(body.holder, BodyRecord::Completion)
         });
         let Some(body) = body else { return Ok(RewriteResult::default()) };
+        if let (&BodyLocation::Packed(packed), &BodyRecord::Object(version)) =
+            (&body.location, &body.holder)
+        {
+            let member =
+                PackMember { key: body.key, version, class: body.class, body: body.location };
+            let amount = Box::pin(self.rewrite_pack(shard, (packed.pack, member), permit)).await?;
+            return Ok(RewriteResult { amount, has_more: false });
+        }
         // Do not use fallback nodes, because every replica must hold the copy before the original
         // is released.
         let params = BlobWriteParams {
@@ -77,19 +84,18 @@ impl Catalog {
             }
         };
         probe::crash_point("body re-encoded, record not changed");
-        match self.replace_body(shard, &body, location, started_at).await {
-            Ok(()) => {
-                probe::sometimes("a body is re-encoded");
-                Ok(rewritten)
-            }
-            Err(
-                CatalogError::ConditionFailed
-                | CatalogError::NoSuchKey
-                | CatalogError::NoSuchVersion
-                | CatalogError::DeleteMarker { .. },
-            ) => Ok(RewriteResult::default()),
-            Err(error) => Err(error),
+        let (bucket, before) = (shard.bucket, body.location.clone());
+        let swap = BodySwap { before, after: location, started_at, level: shard.level };
+        let is_swapped = match &body.holder {
+            BodyRecord::Completion => false,
+            BodyRecord::Part(row) => self.revise_body(bucket, row, body_of_part, swap).await?,
+            BodyRecord::Object(id) => self.swap_object_body(bucket, (&body.key, *id), swap).await?,
+        };
+        if !is_swapped {
+            return Ok(RewriteResult::default());
         }
+        probe::sometimes("a body is re-encoded");
+        Ok(rewritten)
     }
 
     /// Replaces mismatching `extents` with copies until the batch time is up. It fails only if it
@@ -164,61 +170,6 @@ impl Catalog {
         clock.sleep(self.blobs.fetcher().pause_after_copy(ByteCount(copy.length), took)).await;
         Ok(copy)
     }
-
-    /// Updates the record of `body` to reference `location`. Returns
-    /// [`CatalogError::ConditionFailed`] if the record references a different body.
-    async fn replace_body(
-        &self,
-        shard: Shard<'_>,
-        body: &ScannedBody,
-        location: BodyLocation,
-        started_at: HybridTime,
-    ) -> Result<(), CatalogError> {
-        let (bucket, key, before) = (shard.bucket, &body.key, body.location.clone());
-        match &body.holder {
-            BodyRecord::Completion => Err(CatalogError::ConditionFailed),
-            BodyRecord::Part(row) => {
-                self.revise_body(shard, row, body_of_part, (before, location), started_at).await
-            }
-            BodyRecord::Object(id) if bucket.level == Level::Strong => {
-                let change = move |object: &StoredObject| match object.body == before {
-                    true => Ok(StoredObject { body: location.clone(), ..object.clone() }),
-                    false => Err(CatalogError::ConditionFailed),
-                };
-                let version = bucket.is_versioned().then_some(*id);
-                self.update_body_reference(
-                    VersionTarget { bucket, key, version },
-                    change,
-                    started_at,
-                )
-                .await
-            }
-            BodyRecord::Object(_) => {
-                let row = object_row(bucket, key);
-                self.revise_body(shard, &row, body_of_object, (before, location), started_at).await
-            }
-        }
-    }
-
-    /// Replaces the body `before` with `after` in a last-write-wins record.
-    async fn revise_body<R: Record>(
-        &self,
-        shard: Shard<'_>,
-        row: &RowKey,
-        body_of: fn(&mut R) -> Option<&mut BodyLocation>,
-        (before, after): (BodyLocation, BodyLocation),
-        started_at: HybridTime,
-    ) -> Result<(), CatalogError> {
-        let read = self.read::<R>(row, shard.replication(), ReadDetail::Record).await?;
-        let mut record = read.row.ok_or(CatalogError::ConditionFailed)?;
-        let body = body_of(&mut record).filter(|body| **body == before);
-        *body.ok_or(CatalogError::ConditionFailed)? = after;
-        Ok(self.coordinator.revise(row, shard.replication().n, record, started_at).await?)
-    }
-}
-
-fn body_of_object(row: &mut ObjectRow) -> Option<&mut BodyLocation> {
-    row.object.as_mut().map(|object| &mut object.body)
 }
 
 const fn body_of_part(row: &mut UploadRow) -> Option<&mut BodyLocation> {

@@ -10,8 +10,8 @@ use crate::catalog::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::catalog::error::CatalogError;
 use crate::catalog::row_keys::{object_row, parse_upload_or_part_key, upload_row};
 use crate::catalog::rows::{
-    BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionId, VersionRow,
-    VersionState, parse_version_key,
+    BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
+    VersionRow, VersionState, parse_version_key,
 };
 use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::codec::decode_format;
@@ -91,7 +91,7 @@ impl Shard<'_> {
 
     /// Returns whether a body may differ from its class, without reading its manifest.
     fn may_differ(&self, body: &ScannedBody) -> bool {
-        matches!(body.location, BodyLocation::Extents(_) | BodyLocation::Manifest(_))
+        !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
             && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
     }
 }
@@ -222,13 +222,18 @@ impl Catalog {
         })
     }
 
-    /// Rereads the record of `body`. Returns `None` if the object or part no longer exists.
+    /// Rereads the record of `body`. Returns `None` if the object or part no longer exists, or if
+    /// the object now has a small body, which is never re-encoded.
     pub(super) async fn reread(
         &self,
         shard: Shard<'_>,
         body: &ScannedBody,
     ) -> Result<Option<ScannedBody>, CatalogError> {
         let (bucket, key) = (shard.bucket, &body.key);
+        let body_of = |object: StoredObject| {
+            (!object.has_small_body(self.limits.attached_max))
+                .then_some((object.class, object.body))
+        };
         let found = match &body.holder {
             BodyRecord::Completion => Some((body.class, body.location.clone())),
             BodyRecord::Part(row) => {
@@ -241,7 +246,7 @@ impl Catalog {
             }
             BodyRecord::Object(id) if bucket.is_versioned() => {
                 match self.find_version(bucket, key, Some(*id), ReadDetail::Record).await {
-                    Ok(found) => Some((found.object.class, found.object.body)),
+                    Ok(found) => body_of(found.object),
                     Err(CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. }) => None,
                     Err(error) => return Err(error),
                 }
@@ -250,7 +255,7 @@ impl Catalog {
                 let row = object_row(bucket, key);
                 let read =
                     self.read::<ObjectRow>(&row, shard.replication(), ReadDetail::Record).await?;
-                read.row.and_then(|row| row.object).map(|object| (object.class, object.body))
+                read.row.and_then(|row| row.object).and_then(body_of)
             }
         };
         Ok(found.map(|(class, location)| ScannedBody { class, location, ..body.clone() }))

@@ -11,6 +11,7 @@ use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 use crate::catalog::encoding_policy::{EncodingPolicy, Mismatch};
 use crate::catalog::error::CatalogError;
 use crate::catalog::reencode_backlog::WrittenForm;
+use crate::catalog::rows::BodyLocation;
 use crate::catalog::service::Catalog;
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
@@ -394,7 +395,10 @@ impl Reencoder {
                 continue;
             }
             worst = worst.max(Some(mismatch));
-            bytes += extent.length;
+            bytes += match body.location {
+                BodyLocation::Packed(packed) => packed.length,
+                _ => extent.length,
+            };
         }
         // An upload that is being completed is counted after it has become an object. Until then,
         // the upload matters only to a shrinking plan.

@@ -77,8 +77,8 @@ pub(super) enum EncryptedRecord {
     Register(RegisterRow),
 }
 
-/// Decodes a record only if it contains encrypted data. Unencrypted records use their type's first
-/// format number.
+/// Decodes a record only if it may contain encrypted data. A record with its type's first format
+/// number contains none.
 fn decode_if_encrypted<R: Format>(record: &[u8]) -> Result<Option<R>, FormatError> {
     match record.starts_with(&R::NUMBER.to_le_bytes()) {
         true => Ok(None),

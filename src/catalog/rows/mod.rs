@@ -9,7 +9,9 @@ mod version_state;
 pub(super) use super::version_name::{
     VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
 };
-pub(super) use object::{BodyLocation, ObjectRow, StoredObject, VersionLocation, VersionState};
+pub(super) use object::{
+    BodyLocation, ObjectRow, PackedBody, StoredObject, VersionLocation, VersionState,
+};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};

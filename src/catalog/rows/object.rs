@@ -35,6 +35,21 @@ pub(crate) enum BodyLocation {
     /// manifest itself.
     #[serde(rename = "m")]
     Manifest(Vec<ExtentRef>),
+    /// Stored in a pack, which is an extent that several objects share.
+    #[serde(rename = "p")]
+    Packed(PackedBody),
+}
+
+/// The byte range of a pack that holds one body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PackedBody {
+    #[serde(rename = "x")]
+    pub(crate) pack: ExtentRef,
+    #[serde(rename = "o")]
+    pub(crate) offset: u64,
+    /// The stored length, which exceeds the object's size if the object is encrypted.
+    #[serde(rename = "l")]
+    pub(crate) length: u64,
 }
 
 /// The stored metadata of an existing object.
@@ -87,7 +102,18 @@ impl StoredObject {
             BodyLocation::Extents(extents) => {
                 self.size <= max.0 && matches!(&extents[..], [extent] if extent.code.is_none())
             }
-            BodyLocation::Manifest(_) => false,
+            BodyLocation::Manifest(_) | BodyLocation::Packed(_) => false,
+        }
+    }
+
+    /// Returns the format number of a record that holds this object. Each number makes the releases
+    /// that would misread the object reject the record: they would serve ciphertext, or report a
+    /// packed object as corrupt.
+    pub(super) const fn format_number(&self) -> u16 {
+        match self.body {
+            BodyLocation::Packed(_) => 3,
+            _ if self.is_encrypted() => 2,
+            _ => 1,
         }
     }
 
@@ -199,13 +225,10 @@ pub(crate) struct ObjectRow {
 impl Format for ObjectRow {
     const NAME: &'static str = "object record";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 2;
+    const NEWEST: u16 = 3;
 
-    /// Encrypted records use a newer format, because a release without encryption support would
-    /// serve the ciphertext.
     fn number(&self) -> u16 {
-        let is_encrypted = self.object.as_ref().is_some_and(StoredObject::is_encrypted);
-        if is_encrypted { Self::NEWEST } else { Self::NUMBER }
+        self.object.as_ref().map_or(Self::NUMBER, StoredObject::format_number)
     }
 }
 

@@ -68,12 +68,11 @@ impl VersionRow {
 impl Format for VersionRow {
     const NAME: &'static str = "version";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 2;
+    const NEWEST: u16 = 3;
 
     fn number(&self) -> u16 {
         let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
-        let is_encrypted = object.is_some_and(StoredObject::is_encrypted);
-        if is_encrypted { Self::NEWEST } else { Self::NUMBER }
+        object.map_or(Self::NUMBER, StoredObject::format_number)
     }
 }
 

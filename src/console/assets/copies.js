@@ -42,7 +42,8 @@ function extents(kept) {
   return [table('Extents', [
     { title: 'Extent size', cell: (it) => bytes(it.bytes) },
     { title: 'Placement', cell: (it) => h('span.badges', null, it.owners.map(share)) },
-  ], kept.extents), kept.extents.length < kept.extents_count && note(`Showing the first ${kept.extents.length} of ${counted(kept.extents_count, 'extent')}.`)];
+  ], kept.extents), Number.isInteger(kept.pack_offset) && note('The extent is a pack, which this object shares with other small objects.'),
+  kept.extents.length < kept.extents_count && note(`Showing the first ${kept.extents.length} of ${counted(kept.extents_count, 'extent')}.`)];
 }
 
 function lost(writes) {

@@ -8,7 +8,8 @@ import { ask } from './dialog.js';
 import { SETTINGS } from './documents.js';
 import { fill, h } from './dom.js';
 import { editorCard } from './editor.js';
-import { counted, moment, quota, replicaCount } from './format.js';
+
+import { bytes, counted, moment, quota, replicaCount } from './format.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { actions, button, card, facts, note, problem, table } from './widgets.js';
@@ -46,6 +47,8 @@ function metadataReplicas({ metadata_replicas: now, metadata_replicas_wanted: wa
   return now < wanted ? `${now}, widening to ${wanted}` : now;
 }
 
+const amount = (it) => (it?.objects ? `${bytes(it.bytes)} in ${counted(it.objects, 'object')}` : undefined);
+
 async function generalCard(bucket, changed) {
   const told = session.is_operator ? await admin('GET', `buckets/${bucket.name}`) : null;
   const everything = [{ key: '', isFolder: true }];
@@ -58,6 +61,9 @@ async function generalCard(bucket, changed) {
     'Metadata replicas': told?.redundancy && metadataReplicas(told.redundancy),
     Ranges: told?.redundancy?.ranges,
     'Storage class': told ? `${bucket.class}, stored as ${told.kept_as}` : bucket.class,
+    Packed: amount(told?.packing?.packed),
+    'To pack': amount(told?.packing?.pending),
+    'Packing waits': told?.packing?.wait_reason,
     Quota: quota(bucket.quota),
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),

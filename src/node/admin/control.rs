@@ -184,6 +184,7 @@ impl AdminBackend {
             holds: None,
             open_uploads: None,
             to_reencode: None,
+            packing: None,
             grants: self.grants(bucket),
             public: bucket.settings.is_open(),
         }
@@ -428,6 +429,7 @@ impl ClusterControl for AdminBackend {
             holds: current_usage,
             open_uploads,
             to_reencode,
+            packing: Some(self.node.catalog.packing_status(&bucket).await),
             ..self.bucket_info(&bucket)
         })
     }
@@ -496,7 +498,7 @@ impl ClusterControl for AdminBackend {
         let bucket = self.bucket_record(&query.bucket)?;
         let key = Key::new(query.key.clone().into_bytes())
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
-        let placement = self.node.catalog.kept_body(&bucket, &key).await;
+        let placement = self.node.catalog.body_placement(&bucket, &key).await;
         Ok(self.bytes_report(query, placement.map_err(|error| self.catalog_error(error))?))
     }
 

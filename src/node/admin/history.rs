@@ -35,7 +35,7 @@ impl AdminBackend {
     pub(super) fn bytes_report(
         &self,
         query: HistoryQuery,
-        placement: BodyPlacement,
+        (placement, pack_offset): (BodyPlacement, Option<u64>),
     ) -> BytesReport {
         let names = self.node.names();
         let share = |(node, share): (NodeId, Share)| ExtentReplica {
@@ -58,6 +58,7 @@ impl AdminBackend {
             key: query.key,
             size: placement.size,
             copies: placement.copies,
+            pack_offset,
             extents_count: placement.extents_count,
             extents: placement.extents.into_iter().map(extent).collect(),
         }

@@ -51,6 +51,7 @@ impl Config {
         self.check_tls(&mut faults);
         self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
+        faults.0.extend(self.packing.faults());
         match faults.0.is_empty() {
             true => Ok(()),
             false => Err(ConfigError::Unusable(faults.0)),

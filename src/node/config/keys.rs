@@ -6,6 +6,7 @@ use serde::forward_to_deserialize_any;
 
 use super::classes::Classes;
 use super::index::Index;
+use super::packing::Packing;
 use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
 };
@@ -28,6 +29,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
         "console" => fields_of::<Console>(),
         "vault" => fields_of::<Vault>(),
         "store" => fields_of::<Store>(),
+        "packing" => fields_of::<Packing>(),
         "hints" => fields_of::<Hints>(),
         "index" => fields_of::<Index>(),
         "repair" => fields_of::<Repair>(),

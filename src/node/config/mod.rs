@@ -19,6 +19,7 @@ mod keys;
 mod load;
 mod minio;
 mod normalized;
+mod packing;
 mod root;
 mod sections;
 mod values;
@@ -38,6 +39,7 @@ pub use minio::{
     DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, ignored_minio_variables,
     with_minio_env_file,
 };
+pub use packing::Packing;
 pub use root::{InitialResources, InitialResourcesError, RootCredential};
 pub use sections::{
     Admin, Cluster, Config, Console, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,

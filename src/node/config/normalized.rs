@@ -23,7 +23,7 @@ impl Config {
 
     fn settings(&self) -> Vec<Setting> {
         let Self { node, cluster, peer, s3, classes, kv, admin, vault, store, .. } = self;
-        let Self { hints, repair, limits, log, .. } = self;
+        let Self { packing, hints, repair, limits, log, .. } = self;
         vec![
             ("node.name", node.name.clone()),
             ("node.zone", node.zone.clone()),
@@ -70,6 +70,11 @@ impl Config {
             ("store.attached_max", bytes(store.attached_max)),
             ("store.read_grace", format_duration(store.read_grace)),
             ("store.scrub_interval", format_duration(store.scrub_interval)),
+            ("packing.enabled", packing.enabled.to_string()),
+            ("packing.age", format_duration(packing.age)),
+            ("packing.size", bytes(packing.size)),
+            ("packing.repack_below", packing.repack_below.to_string()),
+            ("packing.repack_after", format_duration(packing.repack_after)),
             ("hints.bytes_max", bytes(hints.bytes_max)),
             ("hints.age_max", format_duration(hints.age_max)),
             ("index.split_size", bytes(self.index.split_size)),

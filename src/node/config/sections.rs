@@ -14,6 +14,7 @@ use crate::types::{ByteCount, Network};
 
 use super::classes::Classes;
 use super::index::Index;
+use super::packing::Packing;
 use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
 
 /// The complete configuration of one node. `config/quorate.toml` documents every key.
@@ -40,6 +41,8 @@ pub struct Config {
     pub vault: Vault,
     /// The local storage engine.
     pub store: Store,
+    /// Packing of small objects into erasure-coded extents.
+    pub packing: Packing,
     /// Hinted handoff.
     pub hints: Hints,
     /// The division of bucket indexes into ranges.
@@ -288,7 +291,7 @@ pub struct Store {
     /// Maximum size of an object that is stored inline with its object record.
     pub inline_max: ByteCount,
     /// Maximum size of an object that is sent to each replica in one message. Such objects are
-    /// never erasure-coded.
+    /// replicated until they are packed.
     pub attached_max: ByteCount,
     /// Time for which unreferenced object data is retained for reads in progress.
     #[serde(deserialize_with = "duration::deserialize")]

@@ -204,6 +204,11 @@ health_codes! {
         action: "Resolve `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if they are \
             reported. The objects are then re-encoded automatically; `quorate transfers` shows the \
             progress.";
+    PackingStalled = "PACKING_STALLED", Warning,
+        meaning: "A node has failed to pack small objects in three consecutive scans. The objects \
+            stay readable, but they remain replicated and take more space.",
+        action: "`quorate bucket info` shows the cause. Resolve the findings about nodes and disks \
+            first, because a pack needs every node that stores one of its fragments.";
     PartitionReadOnly = READ_ONLY, Critical,
         meaning: "In some partitions, too few replicas have a writable disk to form a write quorum. \
             Writes to those partitions are rejected. This is the only critical code that does not \

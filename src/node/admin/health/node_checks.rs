@@ -48,6 +48,7 @@ impl Node {
         findings.extend(vault::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
+        findings.extend(packing_finding(peers));
         for peer in self.membership.strangers_among(peers) {
             findings.push(HealthCode::ClusterMismatch.finding(
                 format!(
@@ -162,6 +163,20 @@ fn rebuilding_finding(node: &NodeStatus) -> Option<Finding> {
         ),
         "keep all nodes running; 'quorate repair status' shows the progress",
     ))
+}
+
+/// Returns a finding if the packer of a live node keeps failing.
+fn packing_finding(peers: &[PeerState]) -> Option<Finding> {
+    peers.iter().filter(|peer| peer.liveness == Liveness::Up).find_map(|peer| {
+        let bucket = peer.facts.get(facts::PACKING_STALLED).filter(|name| !name.is_empty())?;
+        Some(HealthCode::PackingStalled.finding(
+            format!(
+                "node {} keeps failing to pack the small objects of bucket {bucket}",
+                name_of(peer)
+            ),
+            format!("run 'quorate bucket info {bucket}' for the cause"),
+        ))
+    })
 }
 
 impl Node {

@@ -1,0 +1,315 @@
+//! The pack collector, a background worker that frees unreferenced packs and repacks sparse ones.
+//! Each step reviews at most one pack. The [packing module](crate::catalog::pack) lists the
+//! invariants and failure cases.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::blob::{ExtentRow, ExtentState, ObjectName, extent_row};
+use crate::catalog::error::CatalogError;
+use crate::catalog::pack::{
+    DEAD_BYTES, NOTES_PREFIX, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackMember,
+    PackNote, PackNotes, PackRef, ReviewDelays, key_bounds,
+};
+use crate::catalog::pack_state::PackSettings;
+use crate::catalog::row_keys::object_row_of;
+use crate::catalog::service::ReplicationParams;
+use crate::causality::HybridTime;
+use crate::codec::decode_format;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{Monotonic, NextStep, Step, Worker, probe};
+use crate::registry::{BucketRecord, bucket_of};
+use crate::replication::{Level, ReadDetail, Repair, ReplicationError};
+use crate::ring::Reassignment;
+use crate::store::{Batch, Family, KeyRange, Visit};
+use crate::types::ExtentId;
+
+use super::collector::{Candidate, GcSettings};
+use super::handle::GarbageCollector;
+use super::queue::ExtentRole;
+
+/// The number of notes after which a page ends at the next pack.
+const PAGE_NOTES: usize = 1_024;
+/// The bounds of the pause between passes, which is a tenth of the read grace period.
+const PASS_PAUSE_MIN: Duration = Duration::from_millis(500);
+const PASS_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause after a page, which limits the time spent reading notes.
+const PAGE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The result of a review.
+enum Verdict {
+    /// The notes are obsolete, because the pack is freed or has no dead member.
+    Settled,
+    /// The notes are replaced by one note with this state and number of dead bytes.
+    Noted(NoteState, u64),
+}
+
+struct PackCollector {
+    gc: GarbageCollector,
+    repair: Arc<Repair>,
+    collection: GcSettings,
+    settings: PackSettings,
+    /// The key at which the pass continues.
+    from: Vec<u8>,
+    /// The dead bytes that the pass has counted so far.
+    dead_bytes: u64,
+    low_space_at: Option<Monotonic>,
+}
+
+impl GarbageCollector {
+    /// Returns the worker that frees and repacks packs.
+    pub(in crate::catalog) fn pack_collector(
+        &self,
+        (collection, settings): (GcSettings, PackSettings),
+        repair: &Arc<Repair>,
+    ) -> Worker {
+        let state = PackCollector {
+            gc: self.clone(),
+            repair: Arc::clone(repair),
+            collection,
+            settings,
+            from: NOTES_PREFIX.to_vec(),
+            dead_bytes: 0,
+            low_space_at: None,
+        };
+        let step: Step<PackCollector> = |collector| collector.step().map(Some).boxed();
+        Worker::new("pack collector", NextStep::after(PASS_PAUSE_MIN), state, step)
+            .counting("packs", || PACKS_FREED.get())
+    }
+
+    /// Returns whether this node has a note about `pack`.
+    pub(super) async fn has_pack_note(&self, pack: ExtentId) -> Result<bool, CatalogError> {
+        let range = KeyRange::prefix(PackNote::prefix(pack));
+        Ok(!self.read_notes(range).await?.0.is_empty())
+    }
+
+    /// Reads one page of notes, grouped by pack. Also returns the key of the next page.
+    async fn read_notes(
+        &self,
+        range: KeyRange,
+    ) -> Result<(Vec<PackNotes>, Option<Vec<u8>>), CatalogError> {
+        let page = self.catalog.coordinator.replica().rows().scan_with(move |meta| {
+            let (mut packs, mut next, mut count) = (Vec::<PackNotes>::new(), None, 0);
+            meta.scan(Family::Unrefs, &range, &mut |key, value| {
+                let Ok(note) = decode_format::<PackNote>(value) else {
+                    tracing::error!("skipped a corrupt pack note");
+                    return Visit::Next;
+                };
+                match packs.last_mut() {
+                    Some(last) if last.summary.pack.id == note.pack.id => last.add(note),
+                    _ if count >= PAGE_NOTES => {
+                        next = Some(key.to_vec());
+                        return Visit::Stop;
+                    }
+                    _ => packs.push(PackNotes::new(note)),
+                }
+                count += 1;
+                Visit::Next
+            })?;
+            Ok((packs, next))
+        });
+        Ok(page.await.map_err(ReplicationError::from)?)
+    }
+
+    /// Reviews a pack, and replaces its notes with the result. After a failure, the new note
+    /// postpones the next attempt.
+    async fn review(&self, notes: &PackNotes, delays: &ReviewDelays) -> Result<(), CatalogError> {
+        let (verdict, result) = match Box::pin(self.judge(&notes.summary, delays)).await {
+            Ok(verdict) => (verdict, Ok(())),
+            Err(error) => (Verdict::Noted(NoteState::Dropped, notes.summary.dead), Err(error)),
+        };
+        let mut batch = Batch::new();
+        notes.keys.iter().for_each(|key| batch.delete(Family::Unrefs, key.clone()));
+        if let Verdict::Noted(state, dead) = verdict {
+            let written = self.catalog.coordinator.site().date();
+            PackNote { state, dead, written, ..notes.summary.clone() }.store(&mut batch)?;
+        }
+        let rows = self.catalog.coordinator.replica().rows();
+        rows.commit(batch).await.map_err(ReplicationError::from)?;
+        result
+    }
+
+    async fn judge(&self, note: &PackNote, delays: &ReviewDelays) -> Result<Verdict, CatalogError> {
+        let Some((name, begun)) = self.origin_of(note).await? else { return Ok(Verdict::Settled) };
+        if self.is_in_deleted_bucket(&name) {
+            return self.retire(note, &name).await;
+        }
+        let bucket = bucket_of(&name.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
+        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        let at = |level| PackRef {
+            extent: note.pack,
+            shard: &name.routing,
+            replication: ReplicationParams { n: usize::from(note.n).max(1), level },
+        };
+        let stored_index = self.catalog.read_pack_index(at(Level::Strict)).await?;
+        let keys = match &stored_index {
+            Some(index) => index.entries.iter().map(|entry| entry.key.clone()).collect(),
+            None => key_bounds(&name).to_vec(),
+        };
+        // Check the watermarks before reading any member. Otherwise a reference could be created
+        // between the two steps.
+        let is_closed = self.is_closed(&bucket, &name.routing, keys, begun).await?;
+        let has_index = stored_index.is_some();
+        let index = match stored_index {
+            Some(index) => index,
+            None => self.catalog.scan_for_members(at(Level::All), &name, usize::MAX).await?,
+        };
+        if note.state != NoteState::Unreferenced {
+            let live = self.catalog.live_members(at(Level::Strict), &index.entries).await?;
+            if !live.is_empty() {
+                let total = if has_index { index.body_bytes() } else { note.pack.length };
+                return self.compact((&bucket, at(Level::All)), (live, total), note, delays).await;
+            }
+        }
+        let level =
+            if is_planted(Mutation::PackFreedByMajority) { Level::Strict } else { Level::All };
+        if !is_closed || !self.catalog.live_members(at(level), &index.entries).await?.is_empty() {
+            return Ok(Verdict::Noted(NoteState::Dropped, note.pack.length));
+        }
+        self.retire(note, &name).await
+    }
+
+    /// Returns the name and the start time of a pack, or `None` if the pack is already freed.
+    async fn origin_of(
+        &self,
+        note: &PackNote,
+    ) -> Result<Option<(ObjectName, HybridTime)>, CatalogError> {
+        let row = extent_row(Bytes::copy_from_slice(note.pack.id.as_bytes()), note.pack.id);
+        let n = note.pack.owners(usize::from(note.n));
+        let read =
+            self.catalog.coordinator.read(&row, n, Level::Strict, ReadDetail::Record).await?;
+        // The row of a pack whose writer crashed may be on a minority of its nodes.
+        let record = match read.record {
+            Some(record) => Some(record),
+            None => self.catalog.coordinator.own_copy(&row, n).await.and_then(|own| own.record),
+        };
+        let row = record.map(|record| decode_format::<ExtentRow>(&record)).transpose()?;
+        let live = row.filter(|row| row.state == ExtentState::Live);
+        Ok(live.and_then(|row| Some((row.object.filter(ObjectName::is_pack)?, row.begun))))
+    }
+
+    /// Returns whether none of `keys` can gain a reference to a pack that was started at `begun`.
+    async fn is_closed(
+        &self,
+        bucket: &BucketRecord,
+        shard: &Bytes,
+        keys: Vec<Bytes>,
+        begun: HybridTime,
+    ) -> Result<bool, CatalogError> {
+        let (layout, mut partitions) = (self.catalog.coordinator.layout()?, BTreeSet::new());
+        for sort in keys {
+            let row = object_row_of(&ObjectName { routing: shard.clone(), sort });
+            partitions.insert(row.partition(&layout));
+        }
+        for partition in partitions {
+            // Without Paxos, a joining or former replica may hold a record that the others lack.
+            let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
+            let watermark = self.purge_watermark_of(partition, usize::from(bucket.n)).await?;
+            if (watermark < begun && !is_planted(Mutation::PackFreedEarly))
+                || (is_moving && bucket.level != Level::Strong)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Repacks the `live` members of a pack with `total` bytes of bodies, if that is worthwhile.
+    async fn compact(
+        &self,
+        (bucket, pack): (&BucketRecord, PackRef<'_>),
+        (live, total): (Vec<PackMember>, u64),
+        note: &PackNote,
+        delays: &ReviewDelays,
+    ) -> Result<Verdict, CatalogError> {
+        let dead = total.saturating_sub(live.iter().map(PackMember::length).sum());
+        if dead == 0 {
+            return Ok(Verdict::Settled);
+        }
+        let layout = self.catalog.coordinator.layout()?;
+        let codes = self.catalog.pack_codes(&layout, bucket);
+        let lacks_nodes = |member: &PackMember| {
+            let code = codes.get(&member.class);
+            code.is_some_and(|code| self.catalog.missing_nodes(&layout, *code).is_some())
+        };
+        let is_possible = delays.may_repack && !live.first().is_some_and(lacks_nodes);
+        if !is_possible || !delays.is_wasteful(dead, total, note.dead_since) {
+            return Ok(Verdict::Noted(NoteState::Reviewed, dead));
+        }
+        let code_of = |class| codes.get(&class).copied();
+        Box::pin(self.catalog.repack(bucket, pack, live, &code_of)).await?;
+        PACKS_REPACKED.inc();
+        probe::sometimes("a sparse pack is repacked");
+        Ok(Verdict::Noted(NoteState::Dropped, note.pack.length))
+    }
+
+    /// Starts the read grace period of an unreferenced pack, or frees the pack after that period.
+    async fn retire(&self, note: &PackNote, name: &ObjectName) -> Result<Verdict, CatalogError> {
+        if note.state != NoteState::Unreferenced {
+            probe::sometimes("a pack is found unreferenced");
+            if !is_planted(Mutation::PackFreedWithoutGrace) {
+                return Ok(Verdict::Noted(NoteState::Unreferenced, note.pack.length));
+            }
+        }
+        let candidate = Candidate { extent: note.pack, role: ExtentRole::Standalone };
+        self.free(name, usize::from(note.n).max(1), &candidate).await?;
+        PACKS_FREED.inc();
+        probe::sometimes("a pack is freed");
+        Ok(Verdict::Settled)
+    }
+}
+
+impl PackCollector {
+    async fn step(&mut self) -> NextStep {
+        let from = std::mem::replace(&mut self.from, NOTES_PREFIX.to_vec());
+        let result = Box::pin(self.process_page(from)).await;
+        if let Err(error) = &result {
+            tracing::debug!(%error, "the review of a pack failed and will be retried");
+            PACKING_FAILURES.inc();
+        }
+        if self.from != NOTES_PREFIX {
+            let busy = u64::from(self.gc.catalog.coordinator.replica().pause_millis());
+            return NextStep::after(PAGE_PAUSE + Duration::from_millis(busy)).telling(&result);
+        }
+        DEAD_BYTES.set(i64::try_from(std::mem::take(&mut self.dead_bytes)).unwrap_or(i64::MAX));
+        let pause = (self.collection.read_grace / 10).clamp(PASS_PAUSE_MIN, PASS_PAUSE_MAX);
+        NextStep::after(pause).telling(&result)
+    }
+
+    /// Reviews the first due pack in the page at `start`, and advances the pass.
+    async fn process_page(&mut self, start: Vec<u8>) -> Result<(), CatalogError> {
+        let (packs, next) = self.gc.read_notes(KeyRange { start, end: None }).await?;
+        if packs.is_empty() {
+            return Ok(());
+        }
+        let (catalog, settings) = (&self.gc.catalog, self.settings);
+        let is_low_on_space = self.gc.was_low_on_space(&mut self.low_space_at).await;
+        let GcSettings { read_grace, read_grace_min, .. } = self.collection;
+        let delays = ReviewDelays {
+            grace: if is_low_on_space { read_grace_min } else { read_grace },
+            settings,
+            may_repack: settings.enabled && catalog.packing_obstacle(&self.repair).await.is_none(),
+            now: catalog.coordinator.site().time_of_day().0,
+        };
+        let (layout, mut packs) = (catalog.coordinator.layout()?, packs.into_iter().peekable());
+        self.from = next.unwrap_or_else(|| NOTES_PREFIX.to_vec());
+        while let Some(notes) = packs.next() {
+            let PackNote { object, n, dead, .. } = &notes.summary;
+            let rank = catalog.rank_for_row(&layout, &object_row_of(object), usize::from(*n));
+            if rank == 0 {
+                self.dead_bytes = self.dead_bytes.saturating_add(*dead);
+            }
+            if notes.is_due(&delays, rank) {
+                if let Some(following) = packs.peek() {
+                    self.from = PackNote::prefix(following.summary.pack.id);
+                }
+                return self.gc.review(&notes, &delays).await;
+            }
+        }
+        Ok(())
+    }
+}

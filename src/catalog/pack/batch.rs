@@ -1,0 +1,153 @@
+//! The rules that select bodies for packing and divide them into packs. This module performs no
+//! I/O.
+
+use crate::blob::{CHUNK_BYTES, EXTENT_BYTES_MAX};
+use crate::catalog::rows::{BodyLocation, StoredObject};
+use crate::types::{ByteCount, Code};
+
+use super::index::ENTRY_OVERHEAD;
+use super::members::PackMember;
+
+/// The maximum number of members of a pack. It bounds the reads of one review.
+const MEMBERS_MAX: usize = 4_096;
+/// The disk space that a pack may take, in percent of what its code needs for full stripes. With
+/// 4+2, a byte then costs at most 1.59.
+const OVERHEAD_PERCENT_MAX: u64 = 106;
+/// The length, in stripes, from which an erasure-coded body stays in its own extent.
+const OWN_EXTENT_STRIPES: u64 = 4;
+const CHUNK: u64 = CHUNK_BYTES as u64;
+
+/// Returns the number of data bytes in one stripe.
+pub(super) fn stripe_bytes(code: Code) -> u64 {
+    code.data() as u64 * CHUNK
+}
+
+/// Returns whether an extent of `length` bytes wastes little space on the parity of its last
+/// stripe. Each parity chunk is as long as the first data chunk of its stripe.
+fn is_efficient(code: Code, length: u64) -> bool {
+    let stripe = stripe_bytes(code);
+    let parity = (length / stripe * CHUNK + (length % stripe).min(CHUNK)) * code.parity() as u64;
+    (length + parity) * code.data() as u64 * 100
+        <= length * code.fragments() as u64 * OVERHEAD_PERCENT_MAX
+}
+
+/// Returns whether the body of `object` takes less space in a pack with `code`. `small_max` is the
+/// size up to which bodies are replicated in every class.
+pub(super) fn qualifies(object: &StoredObject, code: Code, small_max: ByteCount) -> bool {
+    match &object.body {
+        BodyLocation::Attached(_) => true,
+        BodyLocation::Extents(extents) => match extents[..] {
+            // The re-encoder handles a replicated body that is long enough for its own stripe.
+            [extent] if extent.code.is_none() => {
+                object.has_small_body(small_max) || extent.length <= stripe_bytes(code) - CHUNK
+            }
+            [extent] => {
+                extent.code == Some(code)
+                    && extent.length < OWN_EXTENT_STRIPES * stripe_bytes(code)
+                    && !is_efficient(code, extent.length)
+            }
+            _ => false,
+        },
+        BodyLocation::Inline { .. } | BodyLocation::Manifest(_) | BodyLocation::Packed(_) => false,
+    }
+}
+
+/// Returns the largest number of leading `members` that form an efficient pack, which may be zero.
+pub(super) fn efficient_prefix<'a>(
+    code: Code,
+    members: impl Iterator<Item = &'a PackMember>,
+) -> usize {
+    let (mut bodies, mut index, mut best) = (0, ENTRY_OVERHEAD, 0);
+    for (position, member) in members.enumerate() {
+        bodies += member.length();
+        index += member.key.as_bytes().len() as u64 + ENTRY_OVERHEAD;
+        if bodies + index > EXTENT_BYTES_MAX {
+            break;
+        }
+        if bodies >= stripe_bytes(code) && is_efficient(code, bodies) {
+            best = position + 1;
+        }
+    }
+    best
+}
+
+/// The bodies of one shard that a scan has collected for the next pack.
+#[derive(Default)]
+pub(super) struct Batch {
+    members: Vec<PackMember>,
+    bytes: u64,
+}
+
+impl Batch {
+    /// Adds a body. Returns the members of a pack once the batch has reached `size`.
+    pub(super) fn push(
+        &mut self,
+        member: PackMember,
+        code: Code,
+        size: ByteCount,
+    ) -> Option<Vec<PackMember>> {
+        self.bytes += member.length();
+        self.members.push(member);
+        let is_at_limit = self.members.len() >= MEMBERS_MAX;
+        if self.bytes < size.0 && !is_at_limit {
+            return None;
+        }
+        let pack = self.take_pack(code);
+        if pack.is_none() && is_at_limit {
+            // These bodies are too small to fill a stripe within the limit.
+            *self = Self::default();
+        }
+        pack
+    }
+
+    /// Removes and returns the members of the longest efficient pack, if there is one.
+    pub(super) fn take_pack(&mut self, code: Code) -> Option<Vec<PackMember>> {
+        let count = efficient_prefix(code, self.members.iter());
+        let pack: Vec<PackMember> = self.members.drain(..count).collect();
+        self.bytes -= pack.iter().map(PackMember::length).sum::<u64>();
+        (count > 0).then_some(pack)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Batch, PackMember};
+    use crate::blob::{EXTENT_BYTES_MAX, ExtentRef};
+    use crate::catalog::rows::{BodyLocation, VersionId};
+    use crate::registry::settings::StorageClass;
+    use crate::types::{ByteCount, ExtentId, Key};
+
+    /// Returns the length in KiB of each 4+2 pack that `count` bodies of `kib` KiB produce.
+    fn packs(count: usize, kib: u64, size: ByteCount) -> Vec<u64> {
+        let code = "4+2".parse().unwrap();
+        let extent = ExtentRef { id: ExtentId::from_bytes([1; 16]), length: kib << 10, code: None };
+        let member = PackMember {
+            key: Key::new("key".to_owned()).unwrap(),
+            version: VersionId::Null,
+            class: StorageClass::StandardIa,
+            body: BodyLocation::Extents(vec![extent]),
+        };
+        let mut batch = Batch::default();
+        let mut packs: Vec<_> =
+            (0..count).filter_map(|_| batch.push(member.clone(), code, size)).collect();
+        packs.extend(batch.take_pack(code));
+        packs.iter().map(|pack| pack.len() as u64 * kib).collect()
+    }
+
+    #[test]
+    fn less_than_a_stripe_is_not_packed() {
+        assert_eq!(packs(15, 64, ByteCount::mib(4)), [0_u64; 0]);
+    }
+
+    #[test]
+    fn bodies_that_would_start_a_wasteful_stripe_wait() {
+        assert_eq!(packs(20, 64, ByteCount::mib(4)), [1_024 + 64]);
+        assert_eq!(packs(84, 64, ByteCount::mib(8)), [84 * 64]);
+    }
+
+    #[test]
+    fn packs_end_at_the_configured_size_and_fit_one_extent() {
+        assert_eq!(packs(10, 1_024, ByteCount::mib(4)), [4_096, 4_096, 2_048]);
+        assert_eq!(packs(65, 1_024, ByteCount(EXTENT_BYTES_MAX)), [63 * 1_024, 2_048]);
+    }
+}

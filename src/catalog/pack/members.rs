@@ -1,0 +1,278 @@
+//! Lookup of the live members of a pack. Each member is read by its own row key, so the members of
+//! one pack may be stored in different partitions.
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use futures_util::future::try_join_all;
+
+use crate::blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
+use crate::catalog::error::CatalogError;
+use crate::catalog::row_keys::object_row_of;
+use crate::catalog::rows::{
+    BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
+    parse_version_key, version_row_of, versions_prefix,
+};
+use crate::catalog::service::{Catalog, ReplicationParams};
+use crate::causality::HybridTime;
+use crate::codec::decode_format;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::probe;
+use crate::registry::settings::StorageClass;
+use crate::replication::{
+    HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
+use crate::types::Key;
+
+use super::index::{IndexEntry, PackIndex, is_beyond, key_bounds};
+
+/// The number of members that are read or updated concurrently.
+pub(super) const CONCURRENT_MEMBERS: usize = 8;
+/// The number of rows requested per scan.
+const PAGE_ROWS: usize = 1_024;
+
+/// An object version and the body that it referenced when it was read.
+#[derive(Clone, Debug)]
+pub(in crate::catalog) struct PackMember {
+    pub(in crate::catalog) key: Key,
+    pub(in crate::catalog) version: VersionId,
+    pub(in crate::catalog) class: StorageClass,
+    pub(in crate::catalog) body: BodyLocation,
+}
+
+impl PackMember {
+    /// Returns the stored length of the body in bytes. It is zero for a form that is never packed.
+    pub(in crate::catalog) fn length(&self) -> u64 {
+        match &self.body {
+            BodyLocation::Attached(extent) => extent.length,
+            BodyLocation::Extents(extents) => extents.iter().map(|extent| extent.length).sum(),
+            BodyLocation::Packed(packed) => packed.length,
+            BodyLocation::Inline { .. } | BodyLocation::Manifest(_) => 0,
+        }
+    }
+}
+
+/// A pack and the parameters for reading the rows of its members.
+#[derive(Clone, Copy)]
+pub(in crate::catalog) struct PackRef<'a> {
+    pub(in crate::catalog) extent: ExtentRef,
+    /// The routing key of the members' index shard.
+    pub(in crate::catalog) shard: &'a Bytes,
+    pub(in crate::catalog) replication: ReplicationParams,
+}
+
+impl PackRef<'_> {
+    fn holds(&self, body: &BodyLocation) -> bool {
+        matches!(body, BodyLocation::Packed(packed) if packed.pack.id == self.extent.id)
+    }
+}
+
+/// An object version as one row stores it.
+pub(super) struct RowVersion {
+    pub(super) key: Key,
+    pub(super) version: VersionId,
+    pub(super) written: HybridTime,
+    pub(super) object: StoredObject,
+}
+
+impl RowVersion {
+    /// Decodes a row of the objects or versions table. Returns `None` if it holds no object.
+    pub(super) fn decode(
+        table: TableId,
+        sort: &Bytes,
+        record: &[u8],
+    ) -> Result<Option<Self>, CatalogError> {
+        let found = |key: Bytes, version, written, object: Option<StoredObject>| {
+            Some(Self { key: Key::new(key).ok()?, version, written, object: object? })
+        };
+        if table == TableId::Objects {
+            let row = decode_format::<ObjectRow>(record)?;
+            let Some(state) = VersionState::of(&row) else { return Ok(None) };
+            return Ok(found(sort.clone(), state.id(), row.written(), row.object));
+        }
+        let stored = decode_format::<VersionRow>(record)?.stored;
+        Ok(stored.zip(parse_version_key(sort)).and_then(|(stored, (key, name))| {
+            let version = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
+            found(key, version, stored.written, stored.object)
+        }))
+    }
+}
+
+impl Catalog {
+    /// Reads a byte range of an extent that is placed by its own ID.
+    pub(super) async fn read_range(
+        &self,
+        extent: ExtentRef,
+        n: usize,
+        range: Range<u64>,
+    ) -> Result<Bytes, BlobError> {
+        let length = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or_default();
+        let mut bytes = BytesMut::with_capacity(length);
+        let mut pieces = self.blobs.reader().read(&[extent], n, range);
+        while let Some(piece) = pieces.next().await {
+            bytes.extend_from_slice(&piece?);
+        }
+        Ok(bytes.freeze())
+    }
+
+    /// Reads the index of a pack. Returns `None` if no node has an intact copy of it.
+    pub(in crate::catalog) async fn read_pack_index(
+        &self,
+        pack: PackRef<'_>,
+    ) -> Result<Option<PackIndex>, CatalogError> {
+        let (extent, n) = (pack.extent, pack.replication.n);
+        let mut start = self.read_range(extent, n, 0..extent.length.min(CHUNK_BYTES as u64)).await;
+        if let Ok(bytes) = &start
+            && let Some(length) = PackIndex::header_length(bytes)
+            && length > bytes.len() as u64
+        {
+            start = self.read_range(extent, n, 0..length.min(extent.length)).await;
+        }
+        match start {
+            Ok(start) => Ok(PackIndex::parse(&start)),
+            Err(BlobError::Nowhere { .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the members among `entries` that are live.
+    pub(in crate::catalog) async fn live_members(
+        &self,
+        pack: PackRef<'_>,
+        entries: &[IndexEntry],
+    ) -> Result<Vec<PackMember>, CatalogError> {
+        let asked = if is_planted(Mutation::PackAsksOneMember) { 1 } else { entries.len() };
+        let mut live = Vec::new();
+        for entries in entries[..asked.min(entries.len())].chunks(CONCURRENT_MEMBERS) {
+            let reads: Vec<_> = entries.iter().map(|entry| self.live_member(pack, entry)).collect();
+            live.extend(try_join_all(reads).await?.into_iter().flatten());
+            self.yield_to_clients().await;
+        }
+        Ok(live)
+    }
+
+    /// Returns whether any object references the pack with this name. The result does not justify
+    /// freeing the pack, because the pack may still be in the process of being written.
+    pub(in crate::catalog) async fn is_pack_referenced(
+        &self,
+        pack: PackRef<'_>,
+        name: &ObjectName,
+    ) -> Result<bool, CatalogError> {
+        let Ok(Some(index)) = self.read_pack_index(pack).await else {
+            return Ok(!self.scan_for_members(pack, name, 1).await?.entries.is_empty());
+        };
+        for entries in index.entries.chunks(CONCURRENT_MEMBERS) {
+            if !self.live_members(pack, entries).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Finds the rows that reference a pack without reading its index. The scan ends early once it
+    /// has found `enough` rows.
+    pub(in crate::catalog) async fn scan_for_members(
+        &self,
+        pack: PackRef<'_>,
+        name: &ObjectName,
+        enough: usize,
+    ) -> Result<PackIndex, CatalogError> {
+        probe::sometimes("a scan replaces the index of a pack");
+        let ([first, last], mut entries) = (key_bounds(name), Vec::new());
+        // Versions move from the first table to the second, and never back.
+        for (table, start) in
+            [(TableId::Objects, first.clone()), (TableId::Versions, versions_prefix(&first))]
+        {
+            let mut next = Some(start);
+            while let Some(from) = next.take().filter(|_| entries.len() < enough) {
+                let query = ScanQuery {
+                    table,
+                    slices: vec![pack.shard.clone()],
+                    prefix: Bytes::new(),
+                    delimiter: None,
+                    from,
+                    max: PAGE_ROWS,
+                    n: pack.replication.n,
+                    level: pack.replication.level,
+                    shown: ScanVisibility::Ordinary,
+                };
+                let page = self.coordinator.scan(&query).await?;
+                next = page.next;
+                for entry in page.entries {
+                    let ScanEntry::Row { sort, record } = entry else { continue };
+                    let Some(row) = RowVersion::decode(table, &sort, &record)? else { continue };
+                    if is_beyond(row.key.as_bytes(), &last) {
+                        next = None;
+                    } else if let BodyLocation::Packed(packed) = &row.object.body
+                        && pack.holds(&row.object.body)
+                    {
+                        entries.push(IndexEntry::new(&row.key, row.version, packed.length));
+                    }
+                }
+                self.yield_to_clients().await;
+            }
+        }
+        Ok(PackIndex { entries })
+    }
+
+    async fn live_member(
+        &self,
+        pack: PackRef<'_>,
+        entry: &IndexEntry,
+    ) -> Result<Option<PackMember>, CatalogError> {
+        let key = Key::new(entry.key.clone()).map_err(|error| CatalogError::Internal {
+            reason: format!("the index of pack {} has an invalid key: {error}", pack.extent.id),
+        })?;
+        let member = self.read_member(pack.shard, key, entry.version(), pack.replication).await?;
+        Ok(member.filter(|member| pack.holds(&member.body)))
+    }
+
+    /// Reads the body that a GET of a version would read. Returns `None` if the version does not
+    /// exist.
+    pub(super) async fn read_member(
+        &self,
+        shard: &Bytes,
+        key: Key,
+        version: VersionId,
+        replication: ReplicationParams,
+    ) -> Result<Option<PackMember>, CatalogError> {
+        let name = ObjectName { routing: shard.clone(), sort: key.to_bytes() };
+        let row = self.read_settled::<ObjectRow>(&object_row_of(&name), replication).await?;
+        let Some((state, row)) = row.and_then(|row| Some((VersionState::of(&row)?, row))) else {
+            return Ok(None);
+        };
+        let object = match state.resolve(version) {
+            Some(it) if it == state.name && state.location == VersionLocation::ObjectRecord => {
+                row.object
+            }
+            Some(it) if !is_planted(Mutation::PackIgnoresVersions) => {
+                let row = version_row_of(&name, it);
+                let row = self.read_settled::<VersionRow>(&row, replication).await?;
+                row.and_then(|row| row.stored?.object)
+            }
+            _ => None,
+        };
+        Ok(object.map(|object| PackMember { key, version, class: object.class, body: object.body }))
+    }
+
+    /// Reads a row, and fails unless a quorum of its replicas holds the result.
+    async fn read_settled<R: Record>(
+        &self,
+        row: &RowKey,
+        replication: ReplicationParams,
+    ) -> Result<Option<R>, CatalogError> {
+        let read = Box::pin(self.read::<R>(row, replication, ReadDetail::Record)).await?;
+        if read.held_by != HeldBy::Quorum {
+            let reason = "the record of a packed object is not yet on a quorum of replicas".into();
+            return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
+        }
+        Ok(read.row)
+    }
+
+    /// Sleeps while this node is busy with client requests.
+    pub(super) async fn yield_to_clients(&self) {
+        let busy = u64::from(self.coordinator.replica().pause_millis());
+        self.coordinator.site().clock.sleep(std::time::Duration::from_millis(busy)).await;
+    }
+}

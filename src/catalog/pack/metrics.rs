@@ -1,0 +1,47 @@
+//! The metrics of packing and repacking.
+
+use std::sync::LazyLock;
+
+use prometheus::{IntCounter, IntGauge};
+
+use crate::env::metrics;
+
+pub(super) static PACKS_WRITTEN: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_packs_written_total", "Packs that this node wrote.")
+});
+pub(super) static PACKED_OBJECTS: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Object versions that this node moved into a pack, including by repacking.";
+    metrics::counter("quorate_packed_objects_total", help)
+});
+pub(super) static PACKED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Bytes that this node moved into a pack, including by repacking.";
+    metrics::counter("quorate_packed_bytes_total", help)
+});
+pub(super) static PENDING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Bytes of small objects that this node has yet to pack, as of its last scan.";
+    metrics::gauge("quorate_packing_pending_bytes", help)
+});
+pub(in crate::catalog) static PACKING_FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Attempts to write or review a pack that failed and will be retried.";
+    metrics::counter("quorate_packing_failures_total", help)
+});
+pub(in crate::catalog) static PACKS_REPACKED: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Packs whose remaining objects this node moved out to reclaim space.";
+    metrics::counter("quorate_packs_repacked_total", help)
+});
+pub(in crate::catalog) static PACKS_FREED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_packs_freed_total", "Unreferenced packs that this node freed.")
+});
+pub(in crate::catalog) static DEAD_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help = "Estimated bytes of deleted and overwritten objects in the packs that this node is \
+         responsible for, without parity.";
+    metrics::gauge("quorate_pack_dead_bytes", help)
+});
+
+/// Registers the counters, so that they are exported before their first increment.
+pub(super) fn register() {
+    let counters = [&PACKS_WRITTEN, &PACKED_OBJECTS, &PACKED_BYTES, &PACKING_FAILURES];
+    for counter in counters.into_iter().chain([&PACKS_REPACKED, &PACKS_FREED]) {
+        LazyLock::force(counter);
+    }
+}

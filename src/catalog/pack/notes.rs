@@ -1,0 +1,234 @@
+//! Pack notes, which record that a pack may contain dead data, and the rules for when the pack is
+//! reviewed. This module performs no I/O.
+//!
+//! Notes are stored at the end of the garbage collection queue, ordered by pack. They only schedule
+//! reviews: a wrong or duplicate note never causes a deletion.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::blob::{ExtentRef, ObjectName};
+use crate::catalog::pack_state::PackSettings;
+use crate::causality::HybridTime;
+use crate::codec::{EncodeError, Format, encode_format};
+use crate::store::{Batch, Family};
+use crate::types::ExtentId;
+
+/// The key prefix of all notes. Other queue entries begin with a lower partition number.
+pub(in crate::catalog) const NOTES_PREFIX: [u8; 4] = [0xff; 4];
+/// The number of grace periods for which notes are gathered before a review, unless they already
+/// show that the pack is sparse. By default this is one day.
+const GATHER_GRACE_PERIODS: u32 = 24;
+/// The number of grace periods by which each replica follows the previous one. The previous replica
+/// needs two periods to free a pack.
+const STAGGER_GRACE_PERIODS: u32 = 3;
+
+/// The event that a note records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::catalog) enum NoteState {
+    /// References may have been dropped since the last review.
+    #[serde(rename = "d")]
+    Dropped,
+    /// A review found both live and dead members.
+    #[serde(rename = "r")]
+    Reviewed,
+    /// A review found that nothing references the pack, or ever will.
+    #[serde(rename = "u")]
+    Unreferenced,
+}
+
+/// A note about a pack, stored in [`Family::Unrefs`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::catalog) struct PackNote {
+    #[serde(rename = "p")]
+    pub(in crate::catalog) pack: ExtentRef,
+    /// A member or the name of the pack. Its replicas take turns in reviewing the pack.
+    #[serde(rename = "o")]
+    pub(in crate::catalog) object: ObjectName,
+    /// The replication factor of the members' rows.
+    #[serde(rename = "n")]
+    pub(in crate::catalog) n: u8,
+    #[serde(rename = "e")]
+    pub(in crate::catalog) state: NoteState,
+    /// The estimated number of dead bytes that this note accounts for.
+    #[serde(rename = "d")]
+    pub(in crate::catalog) dead: u64,
+    /// The time at which the first of these bytes became dead.
+    #[serde(rename = "f")]
+    pub(in crate::catalog) dead_since: HybridTime,
+    /// The time at which the note was written.
+    #[serde(rename = "t")]
+    pub(in crate::catalog) written: HybridTime,
+}
+
+impl Format for PackNote {
+    const NAME: &'static str = "pack note";
+    /// The other entries of the queue have format 1, and earlier releases skip any other format.
+    const NUMBER: u16 = 2;
+}
+
+impl PackNote {
+    /// Creates a note that `dead` bytes of `pack` may have lost their reference at `now`.
+    pub(in crate::catalog) fn dropped(
+        pack: ExtentRef,
+        (object, n): (ObjectName, u8),
+        dead: u64,
+        now: HybridTime,
+    ) -> Self {
+        Self { pack, object, n, state: NoteState::Dropped, dead, dead_since: now, written: now }
+    }
+
+    /// Returns the key prefix of the notes about `pack`.
+    pub(in crate::catalog) fn prefix(pack: ExtentId) -> Vec<u8> {
+        [&NOTES_PREFIX[..], pack.as_bytes()].concat()
+    }
+
+    /// Returns the key of this note. A later note has another key, so a review that deletes the
+    /// notes that it has read cannot delete a note that arrived meanwhile.
+    pub(in crate::catalog) fn key(&self) -> Bytes {
+        [&Self::prefix(self.pack.id)[..], &self.written.0.to_be_bytes()].concat().into()
+    }
+
+    /// Adds this note to `batch`.
+    pub(in crate::catalog) fn store(&self, batch: &mut Batch) -> Result<(), EncodeError> {
+        batch.put(Family::Unrefs, self.key(), encode_format(self)?);
+        Ok(())
+    }
+}
+
+/// The inputs that decide when this node reviews a pack.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::catalog) struct ReviewDelays {
+    /// The current time, in milliseconds since the Unix epoch.
+    pub(in crate::catalog) now: u64,
+    pub(in crate::catalog) grace: Duration,
+    pub(in crate::catalog) settings: PackSettings,
+    /// Whether this node may currently write packs.
+    pub(in crate::catalog) may_repack: bool,
+}
+
+impl ReviewDelays {
+    fn has_passed(&self, time: HybridTime, delay: Duration) -> bool {
+        Duration::from_millis(self.now.saturating_sub(time.millis())) >= delay
+    }
+
+    /// Returns whether a pack with `dead` of `total` bytes should be repacked.
+    pub(in crate::catalog) fn is_wasteful(&self, dead: u64, total: u64, since: HybridTime) -> bool {
+        let after = self.settings.repack_after;
+        self.is_sparse(dead, total)
+            || (dead > 0 && !after.is_zero() && self.has_passed(since, after))
+    }
+
+    fn is_sparse(&self, dead: u64, total: u64) -> bool {
+        total.saturating_sub(dead).saturating_mul(100)
+            < total.saturating_mul(u64::from(self.settings.repack_below))
+    }
+}
+
+/// All of this node's notes about one pack.
+#[derive(Clone, Debug)]
+pub(in crate::catalog) struct PackNotes {
+    /// The combination of the notes, with the time of the newest one.
+    pub(in crate::catalog) summary: PackNote,
+    pub(in crate::catalog) keys: Vec<Bytes>,
+    /// The time of the oldest note that no review has covered.
+    unreviewed_since: Option<HybridTime>,
+}
+
+impl PackNotes {
+    pub(in crate::catalog) fn new(note: PackNote) -> Self {
+        let unreviewed_since = (note.state == NoteState::Dropped).then_some(note.written);
+        Self { keys: vec![note.key()], summary: note, unreviewed_since }
+    }
+
+    /// Adds a note that is newer than the previous ones. The newest note determines the state, so
+    /// any dropped reference restarts the read grace period.
+    pub(in crate::catalog) fn add(&mut self, note: PackNote) {
+        self.keys.push(note.key());
+        if note.state == NoteState::Dropped {
+            self.unreviewed_since.get_or_insert(note.written);
+        }
+        self.summary = PackNote {
+            dead: self.summary.dead.saturating_add(note.dead).min(note.pack.length),
+            dead_since: self.summary.dead_since.min(note.dead_since),
+            ..note
+        };
+    }
+
+    /// Returns whether the pack is due for a review on a node that has `rank` live replicas before
+    /// it.
+    pub(in crate::catalog) fn is_due(&self, delays: &ReviewDelays, rank: u32) -> bool {
+        let PackNote { pack, state, dead, dead_since, written, .. } = self.summary;
+        if state == NoteState::Unreferenced {
+            return delays.has_passed(written, delays.grace);
+        }
+        let stagger = delays.grace * STAGGER_GRACE_PERIODS * rank;
+        let gather = delays.grace * GATHER_GRACE_PERIODS + stagger;
+        if self.unreviewed_since.is_some_and(|since| delays.has_passed(since, gather)) {
+            return true;
+        }
+        // Wait for a pause in the deletions, so that a bulk deletion does not repack members that
+        // it is about to delete.
+        delays.has_passed(written, delays.grace + stagger)
+            && delays.is_wasteful(dead, pack.length, dead_since)
+            && (delays.may_repack || self.unreviewed_since.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use bytes::Bytes;
+
+    use super::{NoteState, PackNote, PackNotes, ReviewDelays};
+    use crate::blob::{ExtentRef, ObjectName};
+    use crate::catalog::pack_state::PackSettings;
+    use crate::causality::HybridTime;
+    use crate::types::ExtentId;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn note(state: NoteState, dead: u64, hour: u64) -> PackNote {
+        let pack = ExtentRef { id: ExtentId::from_bytes([1; 16]), length: 100, code: None };
+        let object = ObjectName { routing: Bytes::new(), sort: Bytes::new() };
+        let time = HybridTime::from_millis(hour * HOUR);
+        PackNote { state, ..PackNote::dropped(pack, (object, 3), dead, time) }
+    }
+
+    /// Returns the first hour at which the notes are due.
+    fn due_hour(notes: &[PackNote], rank: u32) -> Option<u64> {
+        let mut all = PackNotes::new(notes[0].clone());
+        notes[1..].iter().for_each(|note| all.add(note.clone()));
+        let (grace, settings) = (Duration::from_millis(HOUR), PackSettings::default());
+        (0..1_000).find(|hour| {
+            all.is_due(&ReviewDelays { now: hour * HOUR, grace, settings, may_repack: true }, rank)
+        })
+    }
+
+    #[test]
+    fn few_deletions_are_gathered_for_a_day() {
+        let notes = [note(NoteState::Dropped, 10, 0), note(NoteState::Dropped, 20, 5)];
+        assert_eq!(due_hour(&notes, 0), Some(24));
+    }
+
+    #[test]
+    fn sparse_pack_is_reviewed_after_a_pause_by_one_replica_at_a_time() {
+        let notes = [note(NoteState::Reviewed, 20, 0), note(NoteState::Dropped, 11, 5)];
+        assert_eq!([0, 1].map(|rank| due_hour(&notes, rank)), [Some(6), Some(9)]);
+    }
+
+    #[test]
+    fn one_deletion_leads_to_a_repack_after_thirty_days() {
+        assert_eq!(due_hour(&[note(NoteState::Reviewed, 1, 0)], 0), Some(30 * 24));
+    }
+
+    #[test]
+    fn dropped_reference_cancels_the_verdict_that_a_pack_is_unreferenced() {
+        let mut notes = PackNotes::new(note(NoteState::Unreferenced, 100, 0));
+        notes.add(note(NoteState::Dropped, 1, 1));
+        assert_eq!(notes.summary.state, NoteState::Dropped);
+    }
+}

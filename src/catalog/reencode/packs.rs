@@ -1,0 +1,49 @@
+//! The rewrite of a packed body. All members of the pack that do not match their storage class move
+//! together, so that they stay packed if their class still has an erasure code.
+
+use crate::blob::ExtentRef;
+use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
+use crate::catalog::error::CatalogError;
+use crate::catalog::pack::{PackMember, PackRef};
+use crate::catalog::service::Catalog;
+use crate::env::probe;
+use crate::registry::settings::StorageAmount;
+
+use super::rewrite::RewritePermit;
+use super::scan::Shard;
+
+impl Catalog {
+    /// Moves `member` and its mismatching neighbours out of the pack `extent`. Returns the amount
+    /// that was moved.
+    pub(super) async fn rewrite_pack(
+        &self,
+        shard: Shard<'_>,
+        (extent, member): (ExtentRef, PackMember),
+        permit: RewritePermit,
+    ) -> Result<StorageAmount, CatalogError> {
+        let pack = PackRef { extent, shard: shard.routing, replication: shard.replication() };
+        let mut members = match self.read_pack_index(pack).await? {
+            Some(index) => self.live_members(pack, &index.entries).await?,
+            None => vec![member],
+        };
+        let mismatch = |class| shard.policy.classify(class, ExtentForm::of(&extent));
+        members.retain(|member| mismatch(member.class) >= Some(permit.min_urgency));
+        if members.is_empty() {
+            return Ok(StorageAmount::default());
+        }
+        probe::sometimes("a pack is re-encoded");
+        let is_at_risk = members.iter().all(|it| mismatch(it.class) >= Some(Mismatch::ZoneUnsafe));
+        let placements = self.classes.placements(&*self.coordinator.layout()?);
+        let code_of = |class| {
+            let code = shard.policy.code(class);
+            code.filter(|code| code.fragments() <= permit.width && placements.current.fits(*code))
+        };
+        match Box::pin(self.repack(shard.bucket, pack, members.clone(), &code_of)).await {
+            // Replicas take more space, so they are an improvement only if the pack is at risk.
+            Err(CatalogError::Unavailable { .. }) if is_at_risk => {
+                Box::pin(self.repack(shard.bucket, pack, members, &|_| None)).await
+            }
+            moved => moved,
+        }
+    }
+}

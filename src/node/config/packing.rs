@@ -1,0 +1,61 @@
+//! The `[packing]` section of the configuration.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use crate::blob::EXTENT_BYTES_MAX;
+use crate::catalog::PackSettings;
+use crate::types::ByteCount;
+
+use super::check::Fault;
+use super::values::{count, duration, flag};
+
+/// The `[packing]` section: packing of small objects into erasure-coded extents.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Packing {
+    /// Whether this node packs and repacks.
+    #[serde(deserialize_with = "flag")]
+    pub enabled: bool,
+    /// Age at which an object is packed.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub age: Duration,
+    /// Size at which a pack is full.
+    pub size: ByteCount,
+    /// Share of live data, in percent, below which a pack is repacked.
+    #[serde(deserialize_with = "count")]
+    pub repack_below: u32,
+    /// Time after a deletion at which its pack is repacked in any case. Zero disables this rule.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub repack_after: Duration,
+}
+
+impl Default for Packing {
+    fn default() -> Self {
+        let PackSettings { enabled, age, size, repack_below, repack_after } = <_>::default();
+        Self { enabled, age, size, repack_below, repack_after }
+    }
+}
+
+impl Packing {
+    /// Returns the settings for the catalog.
+    pub(in crate::node) const fn settings(&self) -> PackSettings {
+        let Self { enabled, age, size, repack_below, repack_after } = *self;
+        PackSettings { enabled, age, size, repack_below, repack_after }
+    }
+
+    /// Returns the invalid values of this section.
+    pub(super) fn faults(&self) -> Vec<Fault> {
+        let mut faults = Vec::new();
+        if !(ByteCount::mib(1)..=ByteCount(EXTENT_BYTES_MAX)).contains(&self.size) {
+            let reason = "must be between 1MiB and 64MiB".to_owned();
+            faults.push(Fault { key: "packing.size", reason });
+        }
+        if !(1..=99).contains(&self.repack_below) {
+            let reason = "must be a percentage between 1 and 99".to_owned();
+            faults.push(Fault { key: "packing.repack_below", reason });
+        }
+        faults
+    }
+}
