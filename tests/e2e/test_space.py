@@ -11,6 +11,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
 from content import KIB, MIB, data
+from membership import small_cluster
 
 # Small, so that a minute shows what else takes hours.
 QUICK = """
@@ -227,8 +228,9 @@ def at_level(level):
     return lambda request, **_: request.headers.add_header("x-quorate-level", level)
 
 
-def test_bytes_are_kept_for_owners_that_are_away_and_brought_to_them(new_cluster):
-    cluster = new_cluster(5, more_config=QUICK)
+def test_bytes_are_kept_for_owners_that_are_away_and_brought_to_them(small_cluster):
+    # With three zones, every partition has a replica on one of the two nodes that go away.
+    cluster = small_cluster(5, zones={3: "zone-2", 5: "zone-4"}, more_config=QUICK)
     client = cluster.nodes[0].s3()
     client.meta.events.register("before-sign.s3.CreateBucket", at_level("quorum"))
     client.create_bucket(Bucket="space")
