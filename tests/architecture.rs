@@ -107,8 +107,12 @@ const IO_MODULES: &[&str] = &[
 const PLACEMENT_LOOKUPS: &[&str] = &["preference_list", "owned_by"];
 
 /// Path prefixes of the modules that compute or change replica placement.
-const PLACEMENT_MODULES: &[&str] =
-    &["ring/", "reconfiguration/steps.rs", "replication/replica/replica_set.rs"];
+const PLACEMENT_MODULES: &[&str] = &[
+    "ring/",
+    "reconfiguration/splits.rs",
+    "reconfiguration/steps.rs",
+    "replication/replica/replica_set.rs",
+];
 
 /// File names that describe no concept. A helper belongs with its only caller, or in a file that is
 /// named after its purpose.

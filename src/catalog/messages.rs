@@ -12,8 +12,8 @@ use crate::types::{BucketId, ExtentId};
 
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
-use super::usage::{CountResult, CountedKeys, ShardUsage};
 use super::pack_state::PackingStatus;
+use super::usage::{CountResult, CountedKeys, ShardUsage};
 
 /// A peer request about objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]

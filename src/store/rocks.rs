@@ -275,7 +275,8 @@ impl MetaStore for RocksMeta {
         // An open range ends above every stored key, because no key starts with this many 0xff bytes.
         let end = range.end.as_deref().unwrap_or(&[0xff; 32]);
         let ranges = [rocksdb::Range::new(&range.start, end)];
-        let sizes = self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges));
+        let sizes =
+            self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges));
         sizes.into_iter().flatten().sum()
     }
 

@@ -49,11 +49,13 @@ mod splitter;
 mod stall;
 mod uncounted;
 
-pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
 pub(crate) use doubling::DOUBLING_COMMAND;
+pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
-pub use range_planner::{RANGE_PLAN_DESCRIPTION, WIDENING_RANGES_MAX, is_range_plan, metadata_replicas_wanted};
+pub use range_planner::{
+    RANGE_PLAN_DESCRIPTION, WIDENING_RANGES_MAX, is_range_plan, metadata_replicas_wanted,
+};
 pub use record::LayoutRow;
 pub use reencoding::Reencoder;
 pub use report::{

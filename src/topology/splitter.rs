@@ -121,7 +121,8 @@ impl Topology {
     async fn run_splitter(&self, state: &mut SplitterState) -> NextStep {
         let next = NextStep::called(&self.split_size.changed);
         let size = self.split_size.bytes.load(Ordering::Relaxed);
-        let interval = if (1..EXACT_BELOW).contains(&size) { SHORT_INTERVAL } else { SURVEY_INTERVAL };
+        let interval =
+            if (1..EXACT_BELOW).contains(&size) { SHORT_INTERVAL } else { SURVEY_INTERVAL };
         let Some(layout) = self.layout_for_splits() else { return next.within(interval) };
         let clock = &self.coordinator.site().clock;
         let started_at = clock.monotonic();
@@ -134,7 +135,8 @@ impl Topology {
         }
         let pause = interval.max(clock.monotonic().since(started_at) * SURVEY_TIME_DIVISOR);
         let proposed = self.propose_pending(&mut state.pending).await;
-        next.within(if state.pending.is_empty() { pause } else { SHORT_INTERVAL }).telling(&proposed)
+        next.within(if state.pending.is_empty() { pause } else { SHORT_INTERVAL })
+            .telling(&proposed)
     }
 
     /// Finds the ranges to remove and the segments to split.
@@ -152,7 +154,9 @@ impl Topology {
                 && self.leads(layout, &first, shard.wanted_replicas)
                 && rows.scan_with(move |meta| range_size::is_empty(meta, &first)).await?
             {
-                state.pending.push(PendingChange::DropDeletedShard { routing: shard.routing.clone() });
+                state
+                    .pending
+                    .push(PendingChange::DropDeletedShard { routing: shard.routing.clone() });
             }
         }
         if split_size == 0 {
@@ -182,7 +186,8 @@ impl Topology {
     /// Returns whether this node is the first live replica of a segment.
     fn leads(&self, layout: &Layout, segment: &ShardSegment, n: u8) -> bool {
         let replica_set = ReplicaSet::of(layout, segment.partition);
-        replica_set.owners(usize::from(n)).iter().find(|node| self.is_up(**node)) == Some(&self.me())
+        replica_set.owners(usize::from(n)).iter().find(|node| self.is_up(**node))
+            == Some(&self.me())
     }
 
     /// Returns the segments that this node leads, with their sizes in bytes.
@@ -221,7 +226,9 @@ impl Topology {
         if pending.is_empty() {
             return Ok(());
         }
-        let Ok(mut builder) = SplitBuilder::new(&layout, self.layout_nonce()) else { return Ok(()) };
+        let Ok(mut builder) = SplitBuilder::new(&layout, self.layout_nonce()) else {
+            return Ok(());
+        };
         let mut splits = 0;
         for change in pending.iter() {
             let result = match change {

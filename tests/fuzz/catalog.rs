@@ -171,7 +171,7 @@ fn requests_and_responses() {
     messages(
         "catalog requests",
         &[
-            CatalogRequest::PurgeFloor { partition: 7 },
+            CatalogRequest::PurgeFloor { partition: 7, bounds_changes: 2 },
             CatalogRequest::References {
                 queries: vec![super::messages::ReferenceQuery {
                     object: crate::blob::ObjectName {

@@ -12,6 +12,7 @@ use super::replica::message::{
     HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
     ScanVisibility, SliceRequest, WireRowKey,
 };
+use super::replica::purge_watermarks::PurgeWatermarks;
 use super::replica::row_format::{RowFlags, parse_sum_key, record_in, stored_value};
 use super::replica::row_key::RowKey;
 use super::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices, encode_slices};
@@ -199,9 +200,11 @@ fn keys_and_values_of_stored_rows() {
 fn hints_and_purge_watermarks() {
     let hint = |bytes| HintRow { n: 3, since: TIME, bytes };
     stored_values("hints", &[hint(Some(1_000)), hint(None)]);
+    let equal = PurgeWatermarks::from(HybridTime(7));
+    let by_table = PurgeWatermarks { extents: HybridTime(5), ..equal };
     stored_values(
         "purge watermarks",
-        &[Watermark { fence: TIME, purged: HybridTime(7) }, Watermark::default()],
+        &[Watermark::new(TIME, equal), Watermark::new(TIME, by_table), Watermark::default()],
     );
 }
 

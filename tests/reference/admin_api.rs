@@ -13,9 +13,10 @@ use crate::admin::{
     CreateBucketRequest, CreateKeyRequest, DiskChange, DisksReport, EncryptionChange,
     EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport,
     InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
-    LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval, RepairReport,
-    RepairRequest, RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport,
-    SecretChange, SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval,
+    RepairReport, RepairRequest, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
+    RingReport, SecretChange, SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport,
+    WorkersReport,
 };
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};

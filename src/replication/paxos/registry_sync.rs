@@ -101,7 +101,6 @@ mod tests {
 
     use super::RegistrySync;
     use crate::env::Monotonic;
-    use crate::env::mutation::{Mutation, is_planted};
     use crate::types::NodeId;
 
     fn at(seconds: u64) -> Monotonic {

@@ -87,7 +87,7 @@ pub struct Watermark {
 }
 
 impl Watermark {
-    fn new(fence: HybridTime, watermarks: PurgeWatermarks) -> Self {
+    pub(in crate::replication) fn new(fence: HybridTime, watermarks: PurgeWatermarks) -> Self {
         let by_table = (!watermarks.are_equal()).then_some(watermarks);
         Self { fence, purged: watermarks.records, by_table }
     }
