@@ -7,8 +7,8 @@
 //! # Failure handling
 //! - *A node is down or its disk rejects writes.* The ranges that involve the node stay as they are,
 //!   so that the plan can finish. A later plan moves them.
-//! - *A node fails during the plan.* The plan waits. Any other plan may replace it, because every
-//!   plan places all ranges.
+//! - *A node fails during the plan.* The plan waits. Self-healing or an operator may replace it,
+//!   because every plan places all ranges.
 
 use std::time::Duration;
 
@@ -171,6 +171,8 @@ impl Topology {
         let target = layout.succeeded(LayoutDraft { course, ..layout.successor() })?;
         let rebalance = &mut next.course;
         rebalance.goal = Some(Box::new(target));
+        // Self-healing must be able to replace this plan if one of its nodes stays down.
+        rebalance.automatic = true;
         rebalance.origin = layout.members().to_vec();
         // Only the latest automatic plan is listed, so that the operator's plans stay in the history.
         rebalance.history.retain(|plan| !is_range_entry(plan));
