@@ -13,9 +13,11 @@ use quorate::membership::facts;
 use quorate::node::Node;
 use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate::replication::{Level, RepairSettings};
-use quorate::ring::Layout;
+use quorate::ring::{Layout, ShardRange};
 use quorate::store::Family;
-use quorate::topology::{DangerPolicy, HealingMember, HealingSettings, StageRequest, StagedChange};
+use quorate::topology::{
+    DangerPolicy, HealingMember, HealingSettings, StageRequest, StagedChange, is_range_plan,
+};
 use quorate::types::{Key, NodeId, Zone};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -241,6 +243,38 @@ fn fragments_are_rebuilt_after_each_of_two_failures() {
         harness.cluster.crash(id(3));
 
         harness.assert_readable(KEYS).await;
+    });
+}
+
+#[test]
+fn member_that_fails_while_ranges_are_widened_is_marked_out() {
+    with_cluster(6, Some("2+2"), async |harness| {
+        harness.until("the ranges are being widened", || is_range_plan(&harness.layout())).await;
+
+        harness.lose(6).await;
+
+        let is_placed = |range: &ShardRange| {
+            range.replica_nodes().len() == 5 && !range.replica_nodes().contains(&id(6))
+        };
+        harness
+            .until("all ranges are wide", || harness.layout().splits().ranges().all(is_placed))
+            .await;
+        assert_eq!(harness.layout().range_count(), 16);
+        harness.assert_readable(KEYS).await;
+    });
+}
+
+#[test]
+fn node_of_an_older_release_cannot_join_an_upgraded_cluster() {
+    with_cluster(3, None, async |harness| {
+        harness.start(4).await;
+        harness.node(4).membership.gossip().publish(facts::REVISION, "1".to_owned());
+        harness.sleep(10).await;
+
+        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4).to_string() }] };
+        let error = harness.node(1).topology.stage(&request).await.unwrap_err();
+
+        assert!(error.to_string().ends_with("upgrade it first"), "{error}");
     });
 }
 

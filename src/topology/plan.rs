@@ -177,10 +177,14 @@ impl Topology {
                 "{name} belongs to another cluster; wipe its data directory and restart it"
             )));
         }
-        let uses_healing = layout.course().automatic || !layout.course().healing.is_empty();
-        if uses_healing && facts::revision(&peer.facts) < facts::SCALING_REVISION {
+        // Once all members are upgraded, the cluster writes ranges, packs and other formats that
+        // older releases cannot read.
+        let is_upgraded = self.coordinator.member_below(facts::SCALING_REVISION)?.is_none()
+            || !layout.splits().is_default()
+            || !layout.course().healing.is_empty();
+        if is_upgraded && facts::revision(&peer.facts) < facts::SCALING_REVISION {
             return Err(TopologyError::Refused(format!(
-                "{name} runs a release that cannot read this cluster's layout; upgrade it first"
+                "{name} runs a release that cannot read this cluster's data; upgrade it first"
             )));
         }
         Ok(MemberChange::Put(member_of(&peer)))
