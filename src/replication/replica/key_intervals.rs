@@ -160,3 +160,85 @@ pub(super) fn vote_ranges(layout: &Layout, partition: Partition, from: &[u8]) ->
         .map(|KeyRange { start, end }| KeyRange { start: start.max(from.to_vec()), end })
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::collection::vec;
+    use proptest::prelude::{ProptestConfig, Strategy, proptest};
+    use proptest::sample::select;
+
+    use super::KeyIntervals;
+    use crate::reconfiguration::SplitBuilder;
+    use crate::replication::replica::row_key::RowKey;
+    use crate::replication::replica::table::TableId;
+    use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+    use crate::types::{ClusterId, NodeId, Zone};
+
+    /// Generates the routing keys of few shards, including the first and the last possible one.
+    fn routing_keys() -> impl Strategy<Value = Bytes> {
+        select(&[0_u8, 0x3f, 0x40, 0x80, 0xff][..]).prop_map(|byte| vec![byte; 18].into())
+    }
+
+    /// Generates short keys, so that keys and boundaries are often equal or share a prefix.
+    fn object_keys() -> impl Strategy<Value = Bytes> {
+        vec(select(&[1_u8, b'a', 0xff][..]), 1..4).prop_map(Bytes::from)
+    }
+
+    /// Returns a layout after the changes. `None` doubles the ring, and `Some` splits a shard.
+    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>) -> Layout {
+        let node = NodeId::from_bytes([1; 16]);
+        let member = Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
+        let partitions = PartitionCount::new(2).unwrap();
+        let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, vec![member]);
+        changes.into_iter().fold(first.unwrap(), |layout, change| {
+            let mut builder = SplitBuilder::new(&layout, 1).unwrap();
+            let next = match change {
+                None => Some(builder.double_ring().unwrap()),
+                Some((routing, boundary)) => {
+                    builder.split(&routing, 1, &[boundary]).unwrap();
+                    builder.finish()
+                }
+            };
+            next.map(|next| layout.succeeded(next).unwrap()).unwrap_or(layout)
+        })
+    }
+
+    fn partitions_that_scan(layout: &Layout, row: &RowKey) -> Vec<Partition> {
+        let stored = row.stored(row.partition(layout)).to_vec();
+        let scans = |partition: &Partition| {
+            let ranges = KeyIntervals::of(layout, *partition, row.table).stored_ranges(b"");
+            ranges.iter().any(|it| it.start <= stored && it.end.iter().all(|end| stored < *end))
+        };
+        layout.all_partitions().filter(scans).collect()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(128))]
+
+        #[test]
+        fn every_row_is_scanned_by_its_own_partition_and_by_no_other(
+            changes in vec(proptest::option::weighted(0.8, (routing_keys(), object_keys())), 0..10),
+            rows in vec((routing_keys(), object_keys()), 16),
+        ) {
+            let layout = layout_after(changes);
+            for (routing, key) in rows {
+                let sort_keys = [
+                    (TableId::Objects, key.to_vec()),
+                    (TableId::Versions, [&key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Uploads, [&[0], &key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Uploads, [&[1], &key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Extents, vec![0xff; 16]),
+                ];
+                for (table, sort) in sort_keys {
+                    let row = RowKey { table, routing: routing.clone(), sort: sort.into() };
+                    let partition = row.partition(&layout);
+                    assert_eq!(partitions_that_scan(&layout, &row), [partition], "{row:?}");
+                    if table.is_index() {
+                        assert_eq!(partition, layout.partition_of_key(&routing, &key), "{row:?}");
+                    }
+                }
+            }
+        }
+    }
+}
