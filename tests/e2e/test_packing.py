@@ -50,7 +50,10 @@ def for_each(keys, request):
 
 
 def put_all(client, sizes):
-    for_each(sizes, lambda key: client.put_object(Bucket=BUCKET, Key=key, Body=data(key, sizes[key]), StorageClass=COLD))
+    def put(key):
+        client.put_object(Bucket=BUCKET, Key=key, Body=data(key, sizes[key]), StorageClass=COLD)
+
+    for_each(sizes, put)
 
 
 def assert_readable(client, sizes):
