@@ -214,22 +214,18 @@ impl Catalog {
         self.limits.bodies_max
     }
 
-    /// Returns the local purge watermark of a partition, or zero if it is unknown. Writes that
-    /// started at or before the watermark are rejected, and any such write that was already
+    /// Returns the local purge watermark of a partition's records, or zero if it is unknown. Writes
+    /// that started at or before the watermark are rejected, and any such write that was already
     /// accepted has reached all replicas.
-    pub(super) fn local_purge_watermark(&self, partition: Partition) -> HybridTime {
-        self.coordinator.replica().standings().of(partition).ground.purged
-    }
-
-    /// Returns the local purge watermark of a partition for a node whose layout has
-    /// `bounds_changes`. The result is zero if this node has seen later splits, because the
-    /// watermark does not cover keys that were split off.
+    ///
+    /// The caller's layout has `bounds_changes`. The result is zero if this node has seen later
+    /// splits, because the watermark does not cover keys that were split off.
     pub(super) fn purge_watermark_as_of(
         &self,
         partition: Partition,
         bounds_changes: u64,
     ) -> HybridTime {
-        let watermark = self.local_purge_watermark(partition);
+        let watermark = self.coordinator.replica().standings().of(partition).ground.purged;
         let layout = self.coordinator.layout();
         let is_covered = layout.is_ok_and(|layout| layout.splits().changes <= bounds_changes);
         if is_covered { watermark } else { HybridTime::default() }

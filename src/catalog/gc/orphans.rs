@@ -48,7 +48,7 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::registry::{bucket_of, call_peer};
 use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
-use crate::ring::Partition;
+use crate::ring::{Layout, Partition};
 use crate::store::{Batch, Family, KeyRange, Visit};
 use crate::types::ExtentId;
 
@@ -276,7 +276,8 @@ impl GarbageCollector {
         started_at: HybridTime,
         pass: &mut OrphanPass,
     ) -> Result<bool, CatalogError> {
-        let partition = self.partition_of(object)?;
+        let layout = self.catalog.coordinator.layout()?;
+        let partition = layout.partition_of_key(&object.routing, &object.sort);
         let before = pass.progress.get(&partition).copied().unwrap_or_default();
         if started_at <= before {
             return Ok(false);
@@ -284,7 +285,7 @@ impl GarbageCollector {
         let watermark = match pass.watermarks.get(&partition) {
             Some(watermark) => *watermark,
             None => {
-                let watermark = self.purge_watermark_of(partition, n).await?.max(before);
+                let watermark = self.purge_watermark_of(&layout, partition, n).await?.max(before);
                 pass.watermarks.insert(partition, watermark);
                 watermark
             }
@@ -292,19 +293,19 @@ impl GarbageCollector {
         Ok(started_at <= watermark || is_planted(Mutation::OrphansEarly))
     }
 
-    /// Returns the purge watermark of a partition. Queries the partition's replicas if this node is
-    /// not one of them.
+    /// Returns a purge watermark that covers all keys of a partition in `layout`, even if it has
+    /// since been split. Queries the partition's replicas if this node is not one of them.
     pub(super) async fn purge_watermark_of(
         &self,
+        layout: &Layout,
         partition: Partition,
         n: usize,
     ) -> Result<HybridTime, CatalogError> {
-        let layout = self.catalog.coordinator.layout()?;
-        let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
-        if plan.is_owner(self.catalog.coordinator.site().node) {
-            return Ok(self.catalog.local_purge_watermark(partition));
-        }
+        let plan = ReplicaPlan::for_partition(layout, partition, n, Level::Strict)?;
         let bounds_changes = layout.splits().changes;
+        if plan.is_owner(self.catalog.coordinator.site().node) {
+            return Ok(self.catalog.purge_watermark_as_of(partition, bounds_changes));
+        }
         let request = CatalogRequest::PurgeFloor { partition: partition.as_u32(), bounds_changes };
         let me = self.catalog.coordinator.site().node;
         for replica in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
@@ -469,6 +470,13 @@ impl GarbageCollector {
             // during earlier passes.
             pass.progress.remove(&self.partition_of(&object)?);
             if !self.watermark_has_passed(&object, n, record.begun, pass).await? {
+                continue;
+            }
+            // The members of a pack may be in several ranges, each with its own watermark.
+            let replication = ReplicationParams { n, level: Level::Strict };
+            if object.is_pack()
+                && !self.is_closed((&object, None), replication, record.begun).await?
+            {
                 continue;
             }
             let code = record.coded.as_ref().map(|coded| coded.code);

@@ -2,7 +2,6 @@
 //! Each step reviews at most one pack. The [packing module](crate::catalog::pack) lists the
 //! invariants and failure cases.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,8 +11,8 @@ use futures_util::FutureExt;
 use crate::blob::{ExtentRow, ExtentState, ObjectName, extent_row};
 use crate::catalog::error::CatalogError;
 use crate::catalog::pack::{
-    DEAD_BYTES, NOTES_PREFIX, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackMember,
-    PackNote, PackNotes, PackRef, ReviewDelays, key_bounds,
+    DEAD_BYTES, NOTES_PREFIX, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex,
+    PackMember, PackNote, PackNotes, PackRef, ReviewDelays, member_partitions,
 };
 use crate::catalog::pack_state::PackSettings;
 use crate::catalog::row_keys::object_row_of;
@@ -146,13 +145,10 @@ impl GarbageCollector {
             replication: ReplicationParams { n: usize::from(note.n).max(1), level },
         };
         let stored_index = self.catalog.read_pack_index(at(Level::Strict)).await?;
-        let keys = match &stored_index {
-            Some(index) => index.entries.iter().map(|entry| entry.key.clone()).collect(),
-            None => key_bounds(&name).to_vec(),
-        };
         // Check the watermarks before reading any member. Otherwise a reference could be created
         // between the two steps.
-        let is_closed = self.is_closed(&bucket, &name.routing, keys, begun).await?;
+        let replication = ReplicationParams::of(&bucket);
+        let is_closed = self.is_closed((&name, stored_index.as_ref()), replication, begun).await?;
         let has_index = stored_index.is_some();
         let index = match stored_index {
             Some(index) => index,
@@ -192,25 +188,20 @@ impl GarbageCollector {
         Ok(live.and_then(|row| Some((row.object.filter(ObjectName::is_pack)?, row.begun))))
     }
 
-    /// Returns whether none of `keys` can gain a reference to a pack that was started at `begun`.
-    async fn is_closed(
+    /// Returns whether no object can gain a reference to a pack that was started at `begun`.
+    pub(super) async fn is_closed(
         &self,
-        bucket: &BucketRecord,
-        shard: &Bytes,
-        keys: Vec<Bytes>,
+        (name, index): (&ObjectName, Option<&PackIndex>),
+        ReplicationParams { n, level }: ReplicationParams,
         begun: HybridTime,
     ) -> Result<bool, CatalogError> {
-        let (layout, mut partitions) = (self.catalog.coordinator.layout()?, BTreeSet::new());
-        for sort in keys {
-            let row = object_row_of(&ObjectName { routing: shard.clone(), sort });
-            partitions.insert(row.partition(&layout));
-        }
-        for partition in partitions {
+        let layout = self.catalog.coordinator.layout()?;
+        for partition in member_partitions(&layout, name, index) {
             // Without Paxos, a joining or former replica may hold a record that the others lack.
             let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
-            let watermark = self.purge_watermark_of(partition, usize::from(bucket.n)).await?;
+            let watermark = self.purge_watermark_of(&layout, partition, n).await?;
             if (watermark < begun && !is_planted(Mutation::PackFreedEarly))
-                || (is_moving && bucket.level != Level::Strong)
+                || (is_moving && level != Level::Strong)
             {
                 return Ok(false);
             }

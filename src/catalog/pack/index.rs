@@ -3,12 +3,15 @@
 //! A pack consists of the length of its index (four bytes, little-endian), the index, and the bodies
 //! of its members in index order.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::blob::ObjectName;
 use crate::catalog::rows::{VersionId, VersionName};
 use crate::codec::{EncodeError, Format, decode_format, encode_format};
+use crate::ring::{Layout, Partition, ShardSegment};
 use crate::types::Key;
 
 /// An upper bound on the size of an index entry without its key, in bytes.
@@ -93,7 +96,7 @@ fn bound_of(key: &[u8]) -> &[u8] {
 }
 
 /// Returns the prefixes of the first and the last key of the pack with this name.
-pub(in crate::catalog) fn key_bounds(name: &ObjectName) -> [Bytes; 2] {
+pub(super) fn key_bounds(name: &ObjectName) -> [Bytes; 2] {
     match name.sort.iter().position(|byte| *byte == ObjectName::PACK_SEPARATOR) {
         Some(at) => [name.sort.slice(..at), name.sort.slice(at + 1..)],
         None => [name.sort.clone(), name.sort.clone()],
@@ -105,13 +108,34 @@ pub(super) fn is_beyond(key: &[u8], last: &[u8]) -> bool {
     bound_of(key) > last
 }
 
+/// Returns the partitions that store the members of the pack with this name. Without the index, any
+/// key between the bounds in the name may be a member.
+pub(in crate::catalog) fn member_partitions(
+    layout: &Layout,
+    name: &ObjectName,
+    index: Option<&PackIndex>,
+) -> BTreeSet<Partition> {
+    if let Some(index) = index {
+        let partition_of = |entry: &IndexEntry| layout.partition_of_key(&name.routing, &entry.key);
+        return index.entries.iter().map(partition_of).collect();
+    }
+    let [first, last] = key_bounds(name);
+    let overlaps = |segment: &ShardSegment| {
+        segment.end.as_ref().is_none_or(|end| first < *end) && !is_beyond(&segment.start, &last)
+    };
+    let segments = layout.segments_of_shard(&name.routing).into_iter();
+    segments.filter(overlaps).map(|segment| segment.partition).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
 
-    use super::{ENTRY_OVERHEAD, IndexEntry, PackIndex, is_beyond, key_bounds};
+    use super::{ENTRY_OVERHEAD, IndexEntry, PackIndex, is_beyond, key_bounds, member_partitions};
     use crate::catalog::rows::{VersionId, VersionName};
-    use crate::types::Key;
+    use crate::reconfiguration::SplitBuilder;
+    use crate::ring::{Capacity, Layout, Member, PartitionCount};
+    use crate::types::{ClusterId, Key, NodeId, Zone};
 
     fn index_of(keys: &[String]) -> PackIndex {
         let version = VersionId::Named(VersionName { order: u64::MAX, salt: u64::MAX });
@@ -139,5 +163,25 @@ mod tests {
             assert!(key >= &first[..] && !is_beyond(key, &last));
         }
         assert!(is_beyond("ü".as_bytes(), &last));
+    }
+
+    #[test]
+    fn pack_without_an_index_may_have_members_in_every_range_between_its_bounds() {
+        let (node, cluster) = (NodeId::from_bytes([1; 16]), ClusterId::from_bytes([7; 16]));
+        let member = Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
+        let ring = Layout::first(cluster, PartitionCount::new(16).unwrap(), vec![member]).unwrap();
+        let (shard, long) = (Bytes::from_static(&[1; 18]), "m".repeat(200));
+        let starts = ["b", "d", "f", &format!("{long}5"), "n"].map(|it| Bytes::from(it.to_owned()));
+        let mut builder = SplitBuilder::new(&ring, 1).unwrap();
+        builder.split(&shard, 1, &starts).unwrap();
+        let layout = ring.succeeded(builder.finish().unwrap()).unwrap();
+        let ranges = layout.partitions_of_shard(&shard);
+        let index = index_of(&["b".to_owned(), "e".to_owned(), format!("{long}7")]);
+
+        let with_index = member_partitions(&layout, &index.name(&shard), Some(&index));
+        let without_index = member_partitions(&layout, &index.name(&shard), None);
+
+        assert_eq!(with_index, [ranges[1], ranges[2], ranges[4]].into());
+        assert_eq!(without_index, [ranges[1], ranges[2], ranges[3], ranges[4]].into());
     }
 }

@@ -34,6 +34,8 @@
 //!   range is dead from the start.
 //! - *Two nodes pack the same bodies because their liveness views differ.* Each record takes one of
 //!   the packs, and the collector repacks or frees the sparse results.
+//! - *A split divides the members of a pack among several ranges.* The collector checks the watermark
+//!   and the rows of each range. The re-encoder of each range moves only that range's members.
 //! - *A body cannot be read.* The pack is written without it.
 //! - *A member becomes a noncurrent version during a check.* The version's row is read after the
 //!   object record, and a version never moves back.
@@ -55,7 +57,7 @@ mod packer;
 mod scan;
 mod write;
 
-pub(super) use index::key_bounds;
+pub(super) use index::{PackIndex, member_partitions};
 pub(super) use members::{PackMember, PackRef};
 pub(super) use metrics::{DEAD_BYTES, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED};
 pub(super) use notes::{NOTES_PREFIX, NoteState, PackNote, PackNotes, ReviewDelays};
