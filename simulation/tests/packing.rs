@@ -247,6 +247,35 @@ impl TestCluster {
         self.assert_intact().await;
     }
 
+    /// Splits the shard into at least `ranges` ranges of less than `bytes`, and waits until they are
+    /// placed.
+    async fn split(&self, ranges: usize, bytes: u64) {
+        self.running().iter().for_each(|node| node.topology.set_split_size(ByteCount(bytes)));
+        self.sleep(10).await;
+        let is_placed = async || {
+            let layout = self.node().topology.layout().unwrap();
+            layout.splits().shards.iter().any(|shard| shard.ranges.len() >= ranges)
+                && !layout.splits().needs_placement
+                && layout.course().goal.is_none()
+        };
+        self.wait_until("the ranges are placed", is_placed).await;
+        self.running().iter().for_each(|node| node.topology.set_split_size(ByteCount(0)));
+    }
+
+    /// Returns the number of ranges that the members of each pack are in. No object may be deleted.
+    async fn ranges_per_pack(&self) -> BTreeSet<usize> {
+        let layout = self.node().topology.layout().unwrap();
+        let shard = layout.splits().shards.iter().max_by_key(|shard| shard.ranges.len()).unwrap();
+        let mut ranges: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (key, extent) in self.keys.iter().zip(self.extents().await) {
+            if extent.code.is_some() {
+                let range = layout.partition_of_key(&shard.routing, key.as_bytes());
+                ranges.entry(extent.id).or_default().insert(range);
+            }
+        }
+        ranges.values().map(BTreeSet::len).collect()
+    }
+
     /// Returns the replicas of the object records. The first one packs the objects.
     async fn replicas(&self) -> Vec<NodeId> {
         let location = self.node().catalog.locate(&self.bucket(), &self.keys[0]).await.unwrap();
@@ -486,6 +515,48 @@ fn shrinking_the_cluster_moves_packed_objects_to_a_narrower_pack() {
         assert_eq!(harness.count("a body moves from a pack to its own extent"), 0);
         harness.assert_intact().await;
         harness.wait_for_space(48, 160).await;
+    });
+}
+
+#[test]
+fn packs_end_at_range_boundaries() {
+    run(Setup { objects: 128, ..SMALL }, async |harness| {
+        // With four ranges on three nodes, one node is responsible for several ranges.
+        harness.split(4, 8_000).await;
+        harness.start_packing();
+        harness.sleep(20).await;
+        assert_eq!(harness.ranges_per_pack().await, [1].into());
+        harness.assert_intact().await;
+    });
+}
+
+#[test]
+fn pack_whose_members_were_split_apart_is_repacked_and_freed() {
+    run(Setup { nodes: 5, objects: 32, ..SMALL }, async |harness| {
+        harness.pack().await;
+        harness.split(3, 2_000).await;
+        harness.delete(0..20).await;
+        harness.wait_for(FREED).await;
+        harness.assert_intact().await;
+        harness.delete(20..32).await;
+        harness.wait_for_space(0, 0).await;
+    });
+}
+
+#[test]
+fn each_range_re_encodes_its_own_members_of_a_pack() {
+    run(Setup { nodes: 9, code: None, objects: 96, ..SMALL }, async |harness| {
+        assert_eq!(harness.pack().await.code, "6+3".parse().ok());
+        harness.split(2, 16_000).await;
+        let (topology, leaving) = (harness.node().topology.clone(), World::node_id(9));
+        let wishes = vec![StagedChange::Remove { node: leaving.to_string() }];
+        topology.stage(&StageRequest { wishes }).await.unwrap();
+        topology.commit(DangerPolicy::Refused).await.unwrap();
+        let is_over = async || topology.layout().unwrap().course().goal.is_none();
+        harness.wait_until("the plan is complete", is_over).await;
+        harness.cluster.crash(leaving);
+        assert_eq!(harness.ranges_per_pack().await, [1].into());
+        harness.assert_intact().await;
     });
 }
 

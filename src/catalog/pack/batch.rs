@@ -71,7 +71,7 @@ pub(super) fn efficient_prefix<'a>(
     best
 }
 
-/// The bodies of one shard that a scan has collected for the next pack.
+/// The bodies of one segment that a scan has collected for the next pack.
 #[derive(Default)]
 pub(super) struct Batch {
     members: Vec<PackMember>,

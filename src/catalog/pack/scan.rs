@@ -1,7 +1,8 @@
 //! The paged scan of this node's rows of one bucket for bodies to pack.
 //!
-//! The scan decides for each row whether this node is responsible, so it does not depend on how the
-//! rows of a shard are divided among partitions.
+//! The scan packs the rows of the [segments](crate::catalog::segments) for which this node is
+//! responsible, and ends each pack at the end of its segment. Reviewing a pack then needs only the
+//! replicas of one range, and the scan that replaces a lost index does not cross unrelated ranges.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::catalog::service::Catalog;
 use crate::registry::BucketRecord;
 use crate::registry::settings::{StorageAmount, StorageClass};
 use crate::replication::{LocalRow, ReplicaSet, RowKey, TableId};
-use crate::ring::Layout;
+use crate::ring::{Layout, ShardSegment};
 use crate::types::{BucketId, Code};
 
 use super::batch::{Batch, qualifies};
@@ -34,8 +35,8 @@ pub(super) struct BucketScan {
     pub(super) codes: BTreeMap<StorageClass, Code>,
     /// The table and the stored key of the next page, or `None` after the last page.
     pub(super) cursor: Option<(TableId, Bytes)>,
-    /// The shard to which the open batches belong.
-    shard: Bytes,
+    /// The segment to which the open batches belong.
+    segment: Option<ShardSegment>,
     open: BTreeMap<Code, Batch>,
     /// The packs that the last page completed.
     pub(super) planned: VecDeque<PlannedPack>,
@@ -52,7 +53,7 @@ impl BucketScan {
             bucket,
             codes,
             cursor: Some((TableId::Objects, Bytes::new())),
-            shard: Bytes::new(),
+            segment: None,
             open: BTreeMap::new(),
             planned: VecDeque::new(),
             status: PackingStatus::default(),
@@ -61,18 +62,30 @@ impl BucketScan {
         }
     }
 
-    fn close_shard(&mut self) {
+    fn close_segment(&mut self) {
+        let Some(segment) = self.segment.take() else { return };
         for (code, mut batch) in std::mem::take(&mut self.open) {
             if let Some(members) = batch.take_pack(code) {
-                self.planned.push_back(PlannedPack { shard: self.shard.clone(), code, members });
+                self.planned.push_back(PlannedPack {
+                    shard: segment.routing.clone(),
+                    code,
+                    members,
+                });
             }
         }
     }
 
-    fn add(&mut self, shard: &Bytes, code: Code, member: PackMember, settings: &PackSettings) {
-        if self.shard != *shard {
-            self.close_shard();
-            self.shard = shard.clone();
+    fn add(
+        &mut self,
+        (layout, shard): (&Layout, &Bytes),
+        code: Code,
+        member: PackMember,
+        settings: &PackSettings,
+    ) {
+        let key = member.key.as_bytes();
+        if !self.segment.as_ref().is_some_and(|it| it.routing == *shard && it.contains(key)) {
+            self.close_segment();
+            self.segment = Some(layout.segment_of_key(shard, key));
         }
         if let Some(members) = self.open.entry(code).or_default().push(member, code, settings.size)
         {
@@ -123,12 +136,12 @@ impl Catalog {
             };
             scan.status.pending += StorageAmount::one(member.length());
             if Duration::from_millis(now.saturating_sub(written.millis())) >= settings.age {
-                scan.add(&row.routing, code, member, settings);
+                scan.add((&layout, &row.routing), code, member, settings);
             }
         }
         scan.cursor = page.next.map(|from| (table, from));
         if scan.cursor.is_none() {
-            scan.close_shard();
+            scan.close_segment();
             let has_versions_left = table == TableId::Objects && bucket.is_versioned();
             scan.cursor = has_versions_left.then(|| (TableId::Versions, Bytes::new()));
         }

@@ -1,5 +1,6 @@
-//! The rewrite of a packed body. All members of the pack that do not match their storage class move
-//! together, so that they stay packed if their class still has an erasure code.
+//! The rewrite of a packed body. All members of the pack that are in the same segment and do not
+//! match their storage class move together, so that they stay packed if their class still has an
+//! erasure code. Members in other segments are left to the nodes responsible for them.
 
 use crate::blob::ExtentRef;
 use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
@@ -23,7 +24,10 @@ impl Catalog {
     ) -> Result<StorageAmount, CatalogError> {
         let pack = PackRef { extent, shard: shard.routing, replication: shard.replication() };
         let mut members = match self.read_pack_index(pack).await? {
-            Some(index) => self.live_members(pack, &index.entries).await?,
+            Some(mut index) => {
+                index.entries.retain(|entry| shard.segment.contains(&entry.key));
+                self.live_members(pack, &index.entries).await?
+            }
             None => vec![member],
         };
         let mismatch = |class| shard.policy.classify(class, ExtentForm::of(&extent));
