@@ -435,6 +435,29 @@ fn member_stays_in_until_all_members_are_upgraded() {
 }
 
 #[test]
+fn staged_node_of_an_older_release_cannot_join_after_the_last_upgrade() {
+    with_cluster(3, None, async |harness| {
+        let set_revision = async |number, revision: u32| {
+            harness.node(number).membership.gossip().publish(facts::REVISION, revision.to_string());
+            harness.sleep(10).await;
+        };
+        let topology = harness.node(1).topology.clone();
+        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4).to_string() }] };
+        harness.start(4).await;
+        set_revision(4, 1).await;
+        set_revision(3, 1).await;
+        topology.stage(&request).await.unwrap();
+
+        set_revision(3, facts::CURRENT_REVISION).await;
+        let refusal = topology.commit(DangerPolicy::Accepted).await.unwrap_err().to_string();
+        assert!(refusal.contains("cannot read this cluster's data"), "{refusal}");
+
+        set_revision(4, facts::CURRENT_REVISION).await;
+        topology.commit(DangerPolicy::Refused).await.unwrap();
+    });
+}
+
+#[test]
 fn wiped_replica_waits_for_the_out_member_that_shared_its_writes() {
     with_cluster(5, None, async |harness| {
         let layout = harness.layout();

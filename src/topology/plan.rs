@@ -177,16 +177,7 @@ impl Topology {
                 "{name} belongs to another cluster; wipe its data directory and restart it"
             )));
         }
-        // Once all members are upgraded, the cluster writes ranges, packs and other formats that
-        // older releases cannot read.
-        let is_upgraded = self.coordinator.member_below(facts::SCALING_REVISION)?.is_none()
-            || !layout.splits().is_default()
-            || !layout.course().healing.is_empty();
-        if is_upgraded && facts::revision(&peer.facts) < facts::SCALING_REVISION {
-            return Err(TopologyError::Refused(format!(
-                "{name} runs a release that cannot read this cluster's data; upgrade it first"
-            )));
-        }
+        self.check_newcomer_revision(layout, &peer)?;
         Ok(MemberChange::Put(member_of(&peer)))
     }
 
@@ -536,6 +527,9 @@ impl Topology {
                 TopologyError::Unavailable { outcome: Outcome::None, reason }
             })?;
             self.check_release(peer)?;
+            if layout.member(node).is_none() {
+                self.check_newcomer_revision(layout, peer)?;
+            }
         }
         Ok(())
     }

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::membership::facts;
+use crate::membership::{PeerState, facts};
 use crate::registry::bucket_of;
 use crate::replication::ReplicaSet;
 use crate::ring::{Layout, NodeReport};
 use crate::types::NodeId;
 
 use super::loss::{UnavailableNodes, bucket_list};
+use super::plan::has_startup_facts;
 use super::proposal::TopologyError;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
@@ -31,6 +32,34 @@ impl Topology {
             buckets.iter().map(|bucket| &**bucket),
             &self.name_list(abandoned),
         )
+    }
+
+    /// Rejects a new member whose release may be unable to read the cluster's layout or data.
+    ///
+    /// The layout does not show whether packs or per-table purge watermarks exist, and they may
+    /// appear as soon as all members support them. An earlier release may therefore join only while
+    /// a running member holds them back.
+    pub(super) fn check_newcomer_revision(
+        &self,
+        layout: &Layout,
+        newcomer: &PeerState,
+    ) -> Result<(), TopologyError> {
+        let is_earlier = |peer: &PeerState| facts::revision(&peer.facts) < facts::SCALING_REVISION;
+        let course = layout.course();
+        let has_newer_layout = course.automatic
+            || course.is_doubling_staged
+            || !course.healing.is_empty()
+            || !course.splits.is_default();
+        let has_earlier_member = self.membership.gossip().peers().iter().any(|peer| {
+            layout.member(peer.node).is_some() && has_startup_facts(peer) && is_earlier(peer)
+        });
+        if is_earlier(newcomer) && (has_newer_layout || !has_earlier_member) {
+            return Err(TopologyError::Refused(format!(
+                "{} runs a release that cannot read this cluster's data; upgrade it first",
+                self.name(newcomer.node)
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the nodes that gossip reports as rebuilding.
