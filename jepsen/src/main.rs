@@ -100,8 +100,9 @@ struct MatrixArgs {
     workloads: Vec<Workload>,
     /// Comma-separated fault mixes. A mix is fault names joined with `+`, or letters: s (degraded
     /// links), c (clocks), m (power and disks), d (processes), p (network partitions), r
-    /// (membership changes), x (data corruption).
-    #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,scmdp")]
+    /// (membership changes), x (data corruption), o (members marked out), g (range splits and ring
+    /// doubling).
+    #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp")]
     mixes: Vec<Mix>,
     #[command(flatten)]
     size: ClusterArgs,
@@ -185,7 +186,7 @@ struct RunArgs {
     /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
     /// multipart, siblings, kv-register, versions or packing.
     workload: Workload,
-    /// Faults to inject: any of the letters scmdprxo, fault names joined with `+`, or none.
+    /// Faults to inject: any of the letters scmdprxog, fault names joined with `+`, or none.
     mix: Mix,
     #[command(flatten)]
     size: ClusterArgs,

@@ -128,6 +128,13 @@ pub fn supported_mix(workload: Workload, requested: &Mix) -> std::result::Result
             );
         }
     }
+    if mix.has(Kind::Split) && workload.split_size().is_none() {
+        mix = mix.without(Kind::Split);
+        if mix.kinds().is_empty() {
+            return Err("the workload has too few keys to be split".to_owned());
+        }
+        println!("SKIPPED in {mix}: the workload has too few keys to be split");
+    }
     if !mix.has(Kind::Clock) || faketime_library().is_some() {
         return Ok(mix);
     }

@@ -13,6 +13,10 @@ pub const REGION: &str = "us-east-1";
 
 /// Admin bearer token of the temporary test clusters.
 pub const TOKEN: &str = "jepsen-admin-token-0123456789";
+
+/// The initial number of ring partitions with every tuning except [`Tuning::Usual`].
+pub const PARTITIONS: u32 = 64;
+
 const SECRET: &str = "jepsen-cluster-secret-0123456789";
 
 /// The addresses and directories of one node.
@@ -152,10 +156,10 @@ pub enum Tuning {
 }
 
 impl Tuning {
-    const fn cluster_settings(self) -> &'static str {
+    fn cluster_settings(self) -> String {
         match self {
-            Self::Usual => "",
-            _ => "partitions = 64\n",
+            Self::Usual => String::new(),
+            _ => format!("partitions = {PARTITIONS}\n"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! A simulated operator that changes the cluster membership through the admin API of any reachable
+//! A simulated operator that changes the cluster's layout through the admin API of any reachable
 //! node.
 
 use std::sync::Arc;
@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures_util::future::join_all;
-use quorate::env::{Clock, OsClock};
+use quorate::admin::PartitionMap;
+use quorate::env::{Clock, Monotonic, OsClock};
 use quorate::topology::{
     DangerPolicy, HealingReport, LayoutInfo, PlanReport, StageRequest, StagedChange, Transfers,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::client::Client;
-use crate::node_location::NodeLocation;
+use crate::node_location::{NodeLocation, PARTITIONS};
 
 #[doc(hidden)]
 pub use crate::aliases::operator::*;
@@ -33,6 +35,7 @@ pub struct Operator {
     change_client: Client,
     locations: Vec<NodeLocation>,
     clock: Arc<OsClock>,
+    staging: Mutex<()>,
 }
 
 /// Returns the name of node `number`.
@@ -69,7 +72,13 @@ impl Operator {
     pub fn new(locations: Vec<NodeLocation>, clock: Arc<OsClock>) -> anyhow::Result<Arc<Self>> {
         let query_client = Client::administrator(Arc::clone(&clock), QUERY_TIMEOUT)?;
         let change_client = Client::administrator(Arc::clone(&clock), CHANGE_TIMEOUT)?;
-        Ok(Arc::new(Self { query_client, change_client, locations, clock }))
+        Ok(Arc::new(Self {
+            query_client,
+            change_client,
+            locations,
+            clock,
+            staging: Mutex::new(()),
+        }))
     }
 
     /// Returns the number of machines, including spares.
@@ -143,6 +152,64 @@ impl Operator {
         }
     }
 
+    /// Returns the largest number of ranges that any node reports.
+    pub async fn range_count(&self) -> Option<usize> {
+        let queries = (1..=self.machines())
+            .map(|node| self.query::<PartitionMap>(node, "/v1/ring/partitions"));
+        join_all(queries).await.into_iter().flatten().map(|map| map.ranges.len()).max()
+    }
+
+    /// Waits for the exclusive right to stage and commit. The cluster has one set of staged changes,
+    /// so a task could otherwise commit the unchecked changes of another task.
+    pub async fn reserve_staging(&self) -> MutexGuard<'_, ()> {
+        self.staging.lock().await
+    }
+
+    /// Doubles the ring unless it has already doubled. Tries the members in turn until one accepts
+    /// the plan.
+    ///
+    /// # Errors
+    /// Returns the reason for the last failure if the ring has not doubled by `deadline`.
+    pub async fn double_ring(&self, deadline: Monotonic) -> Result<(), String> {
+        let mut reason = "no member is available".to_owned();
+        let mut turn = 0;
+        loop {
+            let mut layouts = self.layouts().await;
+            // A commit can take effect although its request failed.
+            if layouts.iter().any(|(_, layout)| layout.partitions > PARTITIONS) {
+                return Ok(());
+            }
+            if self.clock.monotonic() >= deadline {
+                return Err(reason);
+            }
+            layouts.retain(|(node, layout)| remaining_members(layout).contains(node));
+            turn += 1;
+            if let Some((node, _)) = layouts.get(turn % layouts.len().max(1)) {
+                match self.commit_doubling(*node).await {
+                    Ok(layout) if layout.partitions > PARTITIONS => return Ok(()),
+                    Ok(_) => "the committed plan did not double the ring".clone_into(&mut reason),
+                    Err(error) => reason = error,
+                }
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn commit_doubling(&self, node: usize) -> Result<LayoutInfo, String> {
+        let _staging = self.reserve_staging().await;
+        self.clear_staged(node).await?;
+        self.post::<LayoutInfo>(node, "/v1/layout/stage/double-partitions", &json!({})).await?;
+        self.commit(node, DangerPolicy::Refused).await
+    }
+
+    async fn clear_staged(&self, node: usize) -> Result<(), String> {
+        let current: LayoutInfo = self.query(node, "/v1/layout").await?;
+        if !current.staged.is_empty() {
+            self.post::<LayoutInfo>(node, "/v1/layout/clear", &json!({})).await?;
+        }
+        Ok(())
+    }
+
     /// Replaces the staged changes with `changes` and returns the resulting plan.
     ///
     /// # Errors
@@ -152,10 +219,7 @@ impl Operator {
         node: usize,
         changes: Vec<StagedChange>,
     ) -> Result<PlanReport, String> {
-        let current: LayoutInfo = self.query(node, "/v1/layout").await?;
-        if !current.staged.is_empty() {
-            self.post::<LayoutInfo>(node, "/v1/layout/clear", &json!({})).await?;
-        }
+        self.clear_staged(node).await?;
         let changes = json!(StageRequest { wishes: changes });
         self.post::<LayoutInfo>(node, "/v1/layout/stage", &changes).await?;
         self.query(node, "/v1/layout/plan").await

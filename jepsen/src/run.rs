@@ -157,6 +157,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         seed: config.seed,
         tuning: config.tuning(),
         clocks,
+        split_size: config.workload.split_size().filter(|_| config.mix.has(Kind::Split)),
     };
     let mut testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
     let path = match (&config.history, &config.shelf) {
@@ -269,6 +270,9 @@ impl Runner<'_> {
         }
         self.await_availability(&context).await;
         self.requirements.progress_within = self.clock.monotonic().since(healed);
+        if let Err(error) = self.require_scaling(&operator).await {
+            context.violation(format!("{error:#}"));
+        }
         if self.config.mix.has(Kind::Out)
             && let Err(error) = operator.await_all_in(REBALANCE_TIMEOUT).await
         {
@@ -282,7 +286,7 @@ impl Runner<'_> {
         for client in clients {
             client.await.context("a test client panicked")?;
         }
-        match testbed.settle().await {
+        match self.settle(testbed, &operator).await {
             Ok(took) => self.notes.push(format!(
                 "all replicas were verified in sync {:.1} s later",
                 took.as_secs_f64()
@@ -295,14 +299,43 @@ impl Runner<'_> {
             self.scrub_for_corruption(testbed, &context).await?;
         }
         if self.config.workload == Workload::Packing {
-            for event in ["written", "repacked", "freed"] {
-                let counts = testbed.metric(&format!("quorate_packs_{event}_total")).await?;
-                self.notes.push(format!("packs {event} per node since its start: {counts:?}"));
-            }
+            self.note_packs(testbed).await?;
         }
         let stats = testbed.switch().figures();
         self.notes.push(format!("packets between nodes: {stats:?}"));
         Ok(context)
+    }
+
+    /// Requires the splits and the doubling of the mix. If the faults have held them up, they must
+    /// happen now, while the clients are still running.
+    async fn require_scaling(&self, operator: &Operator) -> anyhow::Result<()> {
+        let deadline = self.clock.monotonic() + REBALANCE_TIMEOUT;
+        if self.config.mix.has(Kind::Double) {
+            let doubled = operator.double_ring(deadline).await;
+            doubled.map_err(|reason| anyhow::anyhow!("the ring did not double: {reason}"))?;
+        }
+        // No bucket of these tests is widened, so every range results from a split.
+        while self.config.mix.has(Kind::Split) && operator.range_count().await.unwrap_or(0) == 0 {
+            anyhow::ensure!(self.clock.monotonic() < deadline, "no index shard was split");
+            self.clock.sleep(Duration::from_millis(250)).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the new partitions are placed and all replicas are in sync. Returns the elapsed
+    /// time.
+    async fn settle(&mut self, testbed: &Testbed, operator: &Operator) -> anyhow::Result<Duration> {
+        let began = self.clock.monotonic();
+        if self.config.mix.adds_partitions() {
+            let layout = operator.await_end(REBALANCE_TIMEOUT).await?;
+            let ranges = operator.range_count().await.unwrap_or(0);
+            self.notes.push(format!(
+                "layout version {}: {} ring partitions and {ranges} ranges",
+                layout.version, layout.partitions
+            ));
+        }
+        testbed.settle().await?;
+        Ok(self.clock.monotonic().since(began))
     }
 
     /// Waits until a node has packed objects, so that the faults are certain to meet packs.
@@ -312,6 +345,14 @@ impl Runner<'_> {
             let is_in_time = self.clock.monotonic().since(began) < RECOVERY_TIMEOUT;
             anyhow::ensure!(is_in_time, "no object was packed within {RECOVERY_TIMEOUT:?}");
             self.clock.sleep(Duration::from_millis(250)).await;
+        }
+        Ok(())
+    }
+
+    async fn note_packs(&mut self, testbed: &Testbed) -> anyhow::Result<()> {
+        for event in ["written", "repacked", "freed"] {
+            let counts = testbed.metric(&format!("quorate_packs_{event}_total")).await?;
+            self.notes.push(format!("packs {event} per node since its start: {counts:?}"));
         }
         Ok(())
     }

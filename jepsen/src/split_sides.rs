@@ -137,6 +137,7 @@ pub async fn split_sides(options: &Options, conflicts: ConflictPolicy) -> anyhow
         spares: 0,
         seed: options.seed,
         tuning: Tuning::Hasty,
+        split_size: None,
         clocks: ClockSource::True,
     };
     let testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;

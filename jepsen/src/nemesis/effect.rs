@@ -70,6 +70,8 @@ const fn quantity_name(fault: &Fault) -> &'static str {
         Fault::FullDisk { .. } => "writes refused for want of room",
         Fault::Wipe { .. } => "bytes removed",
         Fault::Out { .. } => "members marked out",
+        Fault::Split => "ranges added",
+        Fault::Double => "doublings committed",
         Fault::Members { kind: Kind::Cancel, .. } => "plans cancelled",
         Fault::Members { .. } => "plans committed",
     }

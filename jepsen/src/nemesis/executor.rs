@@ -46,6 +46,8 @@ struct ActiveFault {
     packets: PacketStats,
     /// Receives the operator's result if the fault is a membership change.
     operator_result: Option<oneshot::Receiver<ChangeResult>>,
+    /// Receives the effect if the fault is a split or a doubling.
+    scaling_effect: Option<oneshot::Receiver<Effect>>,
 }
 
 /// The result of a schedule.
@@ -109,7 +111,9 @@ impl<'a> Nemesis<'a> {
                 let mut effect = Effect::of(fault);
                 self.begin(fault, &mut effect)?;
                 let operator_result = self.start_operator(event)?;
-                self.active.insert(index, ActiveFault { effect, packets, operator_result });
+                let scaling_effect = self.start_scaling(event);
+                let active = ActiveFault { effect, packets, operator_result, scaling_effect };
+                self.active.insert(index, active);
             }
             Step::Toggle { cut } => {
                 let links = self.links(fault);
@@ -120,7 +124,10 @@ impl<'a> Nemesis<'a> {
             }
             Step::End => {
                 let Some(active) = self.active.remove(&index) else { return Ok(()) };
-                let mut effect = active.effect;
+                let mut effect = match active.scaling_effect {
+                    Some(scaling_effect) => scaling_effect.await?,
+                    None => active.effect,
+                };
                 self.observe(fault, active.packets, &mut effect).await?;
                 self.end(fault, &mut effect)?;
                 if let Some(operator_result) = active.operator_result {
@@ -157,9 +164,9 @@ impl<'a> Nemesis<'a> {
             Fault::Links { links, quality, .. } => {
                 self.testbed.switch().set_quality(links, *quality)
             }
-            // Nothing happens here, because `Toggle` steps perform a flap and the operator performs
-            // a membership change.
-            Fault::Flap { .. } | Fault::Members { .. } => {}
+            // Nothing happens here, because `Toggle` steps perform a flap and background tasks
+            // perform the changes to the layout.
+            Fault::Flap { .. } | Fault::Members { .. } | Fault::Split | Fault::Double => {}
             Fault::Kill { nodes } => effect.count = self.kill(nodes)?,
             Fault::Out { node } => self.kill(&[*node]).map(drop)?,
             Fault::Pause { nodes } => nodes.iter().try_for_each(|node| self.pause(*node))?,
@@ -261,6 +268,8 @@ impl<'a> Nemesis<'a> {
             | Fault::BitFlips { .. }
             | Fault::Truncate { .. }
             | Fault::Wipe { .. }
+            | Fault::Split
+            | Fault::Double
             | Fault::Members { .. } => {}
         }
         Ok(())
@@ -273,6 +282,8 @@ impl<'a> Nemesis<'a> {
             Fault::Flap { .. }
             | Fault::BitFlips { .. }
             | Fault::Truncate { .. }
+            | Fault::Split
+            | Fault::Double
             | Fault::Members { .. } => {}
             Fault::Kill { nodes } => nodes.iter().try_for_each(|node| self.start(*node))?,
             Fault::Pause { nodes } => nodes.iter().try_for_each(|node| self.resume(*node))?,

@@ -62,10 +62,14 @@ pub enum Kind {
     Cancel,
     /// A member is killed, stays down until the cluster marks it out, and is restarted.
     Out,
+    /// The nodes split the bucket's index into ranges as it grows.
+    Split,
+    /// The operator doubles the ring.
+    Double,
 }
 
 /// All kinds, with their names.
-const NAMES: [(Kind, &str); 25] = [
+const NAMES: [(Kind, &str); 27] = [
     (Kind::Halves, "halves"),
     (Kind::Ring, "ring"),
     (Kind::Bridge, "bridge"),
@@ -91,6 +95,8 @@ const NAMES: [(Kind, &str); 25] = [
     (Kind::Lose, "lose"),
     (Kind::Cancel, "cancel"),
     (Kind::Out, "out"),
+    (Kind::Split, "split"),
+    (Kind::Double, "double"),
 ];
 
 impl Kind {
@@ -110,6 +116,12 @@ impl Kind {
     #[must_use]
     pub const fn changes_members(self) -> bool {
         matches!(self, Self::Add | Self::Remove | Self::Replace | Self::Lose | Self::Cancel)
+    }
+
+    /// Returns whether the fault adds partitions, by a range split or a ring doubling.
+    #[must_use]
+    pub const fn adds_partitions(self) -> bool {
+        matches!(self, Self::Split | Self::Double)
     }
 }
 
@@ -217,6 +229,10 @@ pub enum Fault {
         /// The affected node.
         node: usize,
     },
+    /// The nodes split index shards and ranges that exceed a small split size.
+    Split,
+    /// An operator doubles the ring as soon as the cluster accepts the plan.
+    Double,
     /// An operator changes the membership. The nodes are chosen from the layout at that time.
     Members {
         /// The kind of membership change.
@@ -244,6 +260,8 @@ impl Fault {
             Self::FullDisk { .. } => Kind::FullDisk,
             Self::Wipe { .. } => Kind::Wipe,
             Self::Out { .. } => Kind::Out,
+            Self::Split => Kind::Split,
+            Self::Double => Kind::Double,
         };
         kind.to_string()
     }
@@ -263,7 +281,7 @@ impl Fault {
                 nodes.first().copied().filter(|_| nodes.len() == 1)
             }
             Self::Members { lost, .. } => *lost,
-            Self::Cut { .. } | Self::Links { .. } => None,
+            Self::Cut { .. } | Self::Links { .. } | Self::Split | Self::Double => None,
         }
     }
 
@@ -294,6 +312,8 @@ impl Fault {
             | Self::FullDisk { .. }
             | Self::Wipe { .. }
             | Self::Out { .. }
+            | Self::Split
+            | Self::Double
             | Self::Members { .. } => json!({}),
         }
     }

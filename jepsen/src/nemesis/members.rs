@@ -93,6 +93,7 @@ impl MembershipChange {
                 .choose_change(layout, operator.machines())
                 .ok_or("no membership change is possible")?;
             let description = describe(&change);
+            let _staging = operator.reserve_staging().await;
             let plan = operator.stage(gateway, vec![change]).await?;
             self.check(&plan)?;
             // If a single node acknowledges writes, removing the lost node always requires force.

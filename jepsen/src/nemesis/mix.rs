@@ -13,9 +13,10 @@ pub struct Mix {
 }
 
 /// The fault kinds that each letter selects.
-const LETTERS: [(char, &[Kind]); 8] = [
+const LETTERS: [(char, &[Kind]); 9] = [
     ('c', &[Kind::Clock]),
     ('d', &[Kind::Kill, Kind::KillSeveral, Kind::KillAll, Kind::Pause]),
+    ('g', &[Kind::Split, Kind::Double]),
     ('m', &[Kind::Power, Kind::PowerAll, Kind::FullDisk]),
     ('o', &[Kind::Out]),
     ('p', &[Kind::Halves, Kind::Ring, Kind::Bridge, Kind::OneWay]),
@@ -48,6 +49,12 @@ impl Mix {
     #[must_use]
     pub fn changes_members(&self) -> bool {
         self.kinds.iter().any(|kind| kind.changes_members())
+    }
+
+    /// Returns whether the mix contains range splits or a ring doubling.
+    #[must_use]
+    pub fn adds_partitions(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.adds_partitions())
     }
 
     /// Returns whether the mix contains a fault that destroys stored data.

@@ -17,6 +17,7 @@ mod executor;
 mod fault;
 mod members;
 mod mix;
+mod scaling;
 mod schedule;
 
 pub use effect::{Effect, summarize};

@@ -48,7 +48,8 @@ const OUT_MS: (u64, u64) = (9_000, 12_000);
 
 impl Schedule {
     /// Generates a schedule of length `duration` with faults of these kinds. Faults run in up to
-    /// three overlapping lanes: network faults, node faults and membership changes.
+    /// three overlapping lanes: network faults, node faults and membership changes. Splits and a
+    /// doubling each have one event that spans all lanes, because they wait for each other's plans.
     #[must_use]
     pub fn draw(kinds: &[Kind], nodes: usize, duration: Duration, seed: u64) -> Self {
         let victim = 1 + random_index(mix(seed ^ 0x51_c7), nodes.min(INITIAL_MEMBERS_MIN));
@@ -60,12 +61,20 @@ impl Schedule {
             let mut lane = Lane { nodes, victim, rng_state };
             events.extend(lane.generate(&kinds, duration));
         }
+        let last_end = events.iter().map(|event| event.at + event.lasts).max();
+        let lasts = last_end.unwrap_or(duration).saturating_sub(INITIAL_DELAY);
+        for (kind, fault) in [(Kind::Split, Fault::Split), (Kind::Double, Fault::Double)] {
+            if kinds.contains(&kind) {
+                events.push(Event { at: INITIAL_DELAY, lasts, fault });
+            }
+        }
         events.sort_by_key(|event| event.at);
         Self { events }
     }
 }
 
 /// Returns the lane of a fault kind: 1 for the network, 2 for nodes, and 3 for membership changes.
+/// Splits and doublings belong to no lane, which is expressed as 0.
 const fn lane_of(kind: Kind) -> u64 {
     match kind {
         Kind::Halves
@@ -77,6 +86,7 @@ const fn lane_of(kind: Kind) -> u64 {
         | Kind::Delay
         | Kind::TcpBlackhole => 1,
         _ if kind.changes_members() => 3,
+        _ if kind.adds_partitions() => 0,
         _ => 2,
     }
 }
@@ -189,6 +199,8 @@ impl Lane {
             Kind::FullDisk => Fault::FullDisk { node: self.node() },
             Kind::Wipe => Fault::Wipe { node: self.victim },
             Kind::Out => Fault::Out { node: self.node() },
+            Kind::Split => Fault::Split,
+            Kind::Double => Fault::Double,
             Kind::Add | Kind::Remove | Kind::Replace | Kind::Cancel => {
                 Fault::Members { kind, lost: None, seed: self.next() }
             }
@@ -306,12 +318,27 @@ mod tests {
 
     #[test]
     fn every_kind_is_scheduled_and_ends_in_time() {
-        for kind in Kind::all() {
+        for kind in Kind::all().into_iter().filter(|kind| !kind.adds_partitions()) {
             let schedule = Schedule::draw(&[kind], 5, SPAN, 3);
 
             assert!(schedule.events.len() > if kind == Kind::Out { 3 } else { 5 }, "{kind}");
             assert!(schedule.events.iter().all(|event| event.at + event.lasts <= SPAN));
         }
+    }
+
+    #[test]
+    fn splits_and_doubling_span_the_other_faults_and_leave_them_unchanged() {
+        let plain = Schedule::draw(&[Kind::Halves, Kind::Kill], 5, SPAN, 3).events;
+        let kinds = [Kind::Halves, Kind::Kill, Kind::Split, Kind::Double];
+
+        let (scaling, others): (Vec<_>, Vec<_>) = Schedule::draw(&kinds, 5, SPAN, 3)
+            .events
+            .into_iter()
+            .partition(|event| matches!(event.fault, Fault::Split | Fault::Double));
+
+        assert_eq!((scaling.len(), &others), (2, &plain));
+        let end = plain.iter().map(|event| event.at + event.lasts).max().unwrap();
+        assert!(scaling.iter().all(|it| (it.at, it.at + it.lasts) == (plain[0].at, end)));
     }
 
     #[test]

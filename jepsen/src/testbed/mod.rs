@@ -60,6 +60,8 @@ pub struct TestbedConfig {
     pub tuning: Tuning,
     /// The source of the nodes' wall clocks.
     pub clocks: ClockSource,
+    /// The nodes' `index.split_size`, or `None` for the default.
+    pub split_size: Option<&'static str>,
 }
 
 /// A running cluster on its own network and disks.
@@ -95,6 +97,9 @@ impl Testbed {
             let launcher = Network::launcher(node);
             let mut location = NodeLocation::at(switch::address(node), home, data, launcher);
             location.variables = config.clocks.variables(&location.home)?;
+            if let Some(size) = config.split_size {
+                location.variables.push(("QUORATE_INDEX__SPLIT_SIZE".to_owned(), size.to_owned()));
+            }
             locations.push(location);
         }
         let own = Arc::clone(&directory);

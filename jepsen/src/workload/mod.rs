@@ -144,6 +144,17 @@ impl Workload {
         !matches!(self, Self::Set | Self::Siblings | Self::Counter | Self::Versions)
     }
 
+    /// Returns a split size that the workload's index shards exceed within seconds, or `None` if the
+    /// workload has too few keys to be split.
+    #[must_use]
+    pub const fn split_size(self) -> Option<&'static str> {
+        match self {
+            Self::List | Self::Set => Some("16KiB"),
+            _ if self.has_write_once_objects() => Some("2KiB"),
+            _ => None,
+        }
+    }
+
     /// Writes the initial data before any fault starts.
     pub async fn prepare(self, context: &Arc<WorkloadContext>, seed: u64) {
         if self == Self::Packing {
