@@ -78,6 +78,13 @@ pub enum Kind {
     Resize,
     /// An operator cancels the membership change in progress.
     Cancel,
+    /// The running nodes split index shards and ranges above `amount` bytes until the fault ends.
+    SplitRanges,
+    /// An operator doubles the ring.
+    DoubleRing,
+    /// Every bucket starts to use an erasure code with `amount` parity fragments, so the cluster
+    /// widens its metadata.
+    Widen,
     /// A failure of the next sync on the disk at mount point `amount` of `node`. The node keeps
     /// running.
     BayFails,
@@ -114,6 +121,9 @@ pub const CLOCKS: &[Kind] = &[Kind::ClockJump, Kind::ClockDrift];
 /// put stored data at risk.
 pub const MEMBERS: &[Kind] = &[Kind::Join, Kind::Leave, Kind::Replace, Kind::Resize, Kind::Cancel];
 
+/// Changes to the bounds of partitions. They are scheduled like membership changes.
+pub const SPLITS: &[Kind] = &[Kind::SplitRanges, Kind::DoubleRing, Kind::Widen];
+
 impl Kind {
     /// Returns the name used in counters and traces.
     #[must_use]
@@ -143,6 +153,9 @@ impl Kind {
             Self::Replace => "replacement",
             Self::Resize => "other capacity",
             Self::Cancel => "cancel",
+            Self::SplitRanges => "small split size",
+            Self::DoubleRing => "ring doubling",
+            Self::Widen => "wider metadata",
             Self::BayFails => "one disk fails",
             Self::BayLost => "one disk is lost",
             Self::BayRetires => "one disk retires",
@@ -160,6 +173,7 @@ impl Kind {
             Self::ClockJump => (0, 20_000),
             Self::ClockDrift => (0, 100_000),
             Self::Resize => (0, 4),
+            Self::SplitRanges => (50, 800),
             Self::BayFails | Self::BayLost | Self::BayRetires => (0, 1),
             Self::Rot | Self::BadSector => (0, i64::MAX as u64),
             _ => (0, 0),

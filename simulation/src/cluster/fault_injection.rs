@@ -5,11 +5,12 @@ use std::sync::{Arc, Weak};
 
 use quorate::env::probe::{self, Listener};
 use quorate::store::{Family, StoreError};
-use quorate::types::NodeId;
+use quorate::topology::DEFAULT_SPLIT_SIZE;
+use quorate::types::{ByteCount, NodeId};
 
 use super::{Cluster, Machine};
 use crate::coverage::{ArmedCrash, Coverage};
-use crate::faults::{Fault, FaultTarget, Kind, MEMBERS, MULTI_DISK};
+use crate::faults::{Fault, FaultTarget, Kind, MEMBERS, MULTI_DISK, SPLITS};
 use crate::tasks::running_node;
 use crate::trace::Event;
 
@@ -34,7 +35,8 @@ impl FaultTarget for Arc<Cluster> {
                 let _wiped = self.wipe(node);
             }
             kind if MULTI_DISK.contains(&kind) => self.inject_disk_fault(fault),
-            kind if MEMBERS.contains(&kind) => self.change_members(fault),
+            Kind::SplitRanges => self.set_split_size(ByteCount(fault.amount.unsigned_abs())),
+            kind if MEMBERS.contains(&kind) || SPLITS.contains(&kind) => self.change_members(fault),
             _ => self.with_machine(node, |machine| machine.apply_fault(fault)),
         }
     }
@@ -47,6 +49,7 @@ impl FaultTarget for Arc<Cluster> {
                 machine.segments.make_room();
                 machine.meta.fail_writes(None);
             }),
+            Kind::SplitRanges => self.set_split_size(DEFAULT_SPLIT_SIZE),
             // The restart may lose the writes that the failed sync did not persist.
             Kind::SyncError => self.crash(node),
             kind if MULTI_DISK.contains(&kind) => self.recover_disk(fault),

@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
 use quorate::node::Node;
+use quorate::registry::settings::SettingsChange;
 use quorate::ring::Layout;
 use quorate::topology::{DangerPolicy, HealingSettings, StageRequest, StagedChange, TopologyError};
-use quorate::types::{ByteCount, NodeId};
+use quorate::types::{ByteCount, Code, NodeId};
 
 use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};
@@ -84,6 +85,13 @@ impl Cluster {
         if let Some(settings) = *self.member_tracker.healing.lock() {
             node.topology.configure_healing(settings);
         }
+    }
+
+    /// Sets the size at which the running nodes split index shards and ranges. A node that restarts
+    /// uses the default again.
+    pub fn set_split_size(&self, size: ByteCount) {
+        let running = self.world.nodes().into_iter().filter_map(|node| self.node(node));
+        running.for_each(|node| node.topology.set_split_size(size));
     }
 
     /// Waits until no member is marked out. It lifts the holds that simulated operators have left
@@ -210,7 +218,8 @@ impl Cluster {
         }
     }
 
-    /// Returns whether all nodes have the same layout and no rebalance is in progress.
+    /// Returns whether all nodes have the same layout, no rebalance is in progress, and all ranges
+    /// are placed.
     fn is_stable(&self) -> bool {
         let layouts = self.layouts();
         let mut members = self.members().into_iter();
@@ -220,6 +229,7 @@ impl Cluster {
         };
         layouts.iter().all(|layout| layout.version() == first.version())
             && !node.topology.info(first).is_moving
+            && !first.splits().needs_placement
     }
 }
 
@@ -229,12 +239,34 @@ async fn apply_change(node: &Node, fault: Fault) -> Result<(), TopologyError> {
     let gib = |amount: i64| ByteCount::gib(amount.unsigned_abs());
     let change = match fault.kind {
         Kind::Cancel => return topology.cancel().await.map(drop),
+        Kind::Widen => return register_code(node, fault).await,
+        Kind::DoubleRing => {
+            topology.stage_doubling().await?;
+            return commit_staged(node).await;
+        }
         Kind::Join => StagedChange::Add { node: name },
         Kind::Leave => StagedChange::Remove { node: name },
         Kind::Replace => StagedChange::Replace { node: name, by: fault.other.to_string() },
         _ => StagedChange::Set { node: name, capacity: Some(gib(fault.amount)), zone: None },
     };
     topology.stage(&StageRequest { wishes: vec![change] }).await?;
+    commit_staged(node).await
+}
+
+/// Registers an erasure code for every bucket, as the first erasure-coded object would.
+async fn register_code(node: &Node, fault: Fault) -> Result<(), TopologyError> {
+    let code = format!("2+{}", fault.amount).parse::<Code>();
+    let code = code.map_err(|error| TopologyError::Refused(error.to_string()))?;
+    for bucket in node.directory.buckets() {
+        let changed = node.directory.change_settings(&bucket, SettingsChange::Code(code)).await;
+        changed.map_err(|error| TopologyError::Refused(error.to_string()))?;
+    }
+    Ok(())
+}
+
+/// Commits the staged changes, or discards them if the cluster rejects them.
+async fn commit_staged(node: &Node) -> Result<(), TopologyError> {
+    let topology = &node.topology;
     let committed = topology.commit(DangerPolicy::Refused).await;
     if let Err(TopologyError::Dangerous(_) | TopologyError::Refused(_)) = committed {
         topology.clear_staged().await?;

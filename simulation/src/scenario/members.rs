@@ -28,7 +28,7 @@ const ERASURE_WORKLOADS: &[&str] = &["coded"];
 /// The membership changes allowed in runs with destructive faults. No member is removed, because a
 /// fault may destroy one replica of a write, and the removed member could hold the only other
 /// replica.
-const NON_REMOVING_CHANGES: &[Kind] = &[Kind::Join, Kind::Resize, Kind::Cancel];
+pub(super) const NON_REMOVING_CHANGES: &[Kind] = &[Kind::Join, Kind::Resize, Kind::Cancel];
 
 /// The crash points within a membership change. Plans select them more often than other crash
 /// points.

@@ -12,6 +12,7 @@ pub mod objects;
 pub mod packs;
 pub mod phases;
 mod plan;
+pub mod ranges;
 pub mod register;
 pub mod set;
 pub mod sloppy;
@@ -25,7 +26,7 @@ use crate::coverage::Counts;
 use crate::entropy::Seed;
 use crate::trace::{TextLog, TraceSummary};
 
-pub use plan::Plan;
+pub use plan::{Plan, key_in_first_shards};
 
 #[doc(hidden)]
 pub use crate::aliases::scenario::*;
@@ -190,6 +191,12 @@ pub const ALL: &[Scenario] = &[
         about: "runs another scenario while members stay down, are marked out and are taken back in",
         draw: healing::generate_plan,
         run: healing::run,
+    },
+    Scenario {
+        name: "ranges",
+        about: "runs another scenario while shards are split, the ring doubles and metadata is widened",
+        draw: ranges::generate_plan,
+        run: ranges::run,
     },
 ];
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate::blob::BlobRepairSettings;
 use quorate::catalog::{CatalogLimits, GcSettings};
+use quorate::codec::murmur128;
 use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
 use quorate::topology::HealingSettings;
 use quorate::types::{ByteCount, Code, Key, NodeId};
@@ -40,6 +41,10 @@ pub struct Plan {
     pub clients: u8,
     /// The number of keys that the clients share.
     pub keys: u8,
+    /// The number of index shards that hold those keys, or zero for no limit. A shard needs several
+    /// keys to be split.
+    #[serde(default)]
+    pub key_shards: u8,
     /// The response timeout of coordinators, in milliseconds.
     pub answer_millis: u64,
     /// The interval between repair rounds, in seconds.
@@ -89,6 +94,7 @@ impl Plan {
             code: None,
             clients: small("clients", 1, 3),
             keys: small("keys", 3, 16),
+            key_shards: 0,
             answer_millis: sample("answer", 1_000, 10_000),
             interval_seconds,
             lag_seconds,
@@ -142,7 +148,16 @@ impl Plan {
             2 => format!("b/{number:02}"),
             _ => format!("key-{number:02}"),
         };
-        (0..self.keys).filter_map(|number| Key::new(name(number)).ok()).collect()
+        (0..self.keys).filter_map(|number| self.key(&name(number))).collect()
+    }
+
+    /// Returns the key `name`, with a suffix if the plan limits the index shards of its keys.
+    #[must_use]
+    pub fn key(&self, name: &str) -> Option<Key> {
+        match self.key_shards {
+            0 => Key::new(name.to_owned()).ok(),
+            shards => key_in_first_shards(name, shards),
+        }
     }
 
     /// Returns the response timeout of coordinators.
@@ -199,6 +214,17 @@ impl Plan {
         }
     }
 }
+
+/// Appends a suffix to `name` so that the key belongs to one of the first `shards` index shards.
+#[must_use]
+pub fn key_in_first_shards(name: &str, shards: u8) -> Option<Key> {
+    let mut names = (0..u16::MAX).map(|suffix| format!("{name}-{suffix}"));
+    let name = names.find(|name| murmur128(name.as_bytes()) % INDEX_SHARDS < u128::from(shards))?;
+    Key::new(name).ok()
+}
+
+/// The number of index shards of a bucket.
+const INDEX_SHARDS: u128 = 16;
 
 /// Pairs of repair interval and tombstone purge lag, in seconds.
 const REPAIR_SCHEDULES: [(u64, u64); 4] = [(600, 3_600), (600, 3_600), (20, 60), (5, 15)];

@@ -283,7 +283,7 @@ impl Client {
     async fn list_once(&self, bucket: &BucketRecord) -> Result<BTreeSet<u64>, CatalogError> {
         let expected = self.state.ledger.lock().acknowledged();
         let mut request = ListObjects { max: 200, ..ListObjects::default() };
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut previous) = (BTreeSet::new(), String::new());
         loop {
             let page = self.node.catalog.list_objects(bucket, &request).await?;
             for entry in page.entries {
@@ -291,6 +291,11 @@ impl Client {
                 let text = String::from_utf8_lossy(record.key.as_bytes()).into_owned();
                 let number = text.rsplit('/').next().and_then(|number| number.parse().ok());
                 self.check_listed(number.unwrap_or(0), &mut seen);
+                if text < previous {
+                    self.state
+                        .record_violation(format!("I5: '{text}' is listed after '{previous}'"));
+                }
+                previous = text;
             }
             match page.next {
                 Some(next) => request.after = next,

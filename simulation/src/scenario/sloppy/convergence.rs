@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate::catalog::CatalogError;
 use quorate::merkle::{Leaf, RowHash};
-use quorate::replication::TableId;
+use quorate::replication::{RowKey, TableId};
 use quorate::ring::{Layout, Partition};
 use quorate::store::Family;
 use quorate::types::NodeId;
@@ -61,7 +61,7 @@ fn check_convergence(cluster: &Arc<Cluster>, replication_factor: usize) -> anyho
         }
     }
     // A wrong leaf can prevent replicas from ever detecting that they differ.
-    check_merkle_leaves(&disks)?;
+    check_merkle_leaves(&layout, &disks)?;
     for table in TableId::SHARDED {
         check_replicas_match(&layout, &disks, table, replication_factor)?;
     }
@@ -96,9 +96,17 @@ fn hint_without_row(rows: &BTreeMap<(Family, Bytes), Bytes>) -> Option<Bytes> {
         // A hint key consists of the target replica, partition, table, routing key length, routing
         // key and sort key.
         let (partition, table) = (key.get(16..20)?, TableId::from_number(*key.get(20)?)?);
-        let row = Bytes::from([partition, key.get(23..)?].concat());
+        let home = Partition::from_be_bytes(partition.try_into().ok()?).home().to_be_bytes();
+        let row = Bytes::from([&home[..], key.get(23..)?].concat());
         (!rows.contains_key(&(table.family(), row.clone()))).then_some(row)
     })
+}
+
+/// Returns the partition of a stored row. Its key starts with the partition's home.
+fn partition_of_row(layout: &Layout, table: TableId, key: &Bytes) -> anyhow::Result<Partition> {
+    let home = key.first_chunk::<4>().context("a row key has no partition prefix")?;
+    let row = RowKey::parse(table, &key.slice(4..)).context("a row key is too short")?;
+    Ok(row.partition_near(layout, Partition::from_be_bytes(*home)))
 }
 
 fn check_replicas_match(
@@ -114,8 +122,7 @@ fn check_replicas_match(
         }
     }
     for (key, holders) in keys {
-        let partition = key.first_chunk::<4>().map(|bytes| Partition::from_be_bytes(*bytes));
-        let partition = partition.context("a row key has no partition prefix")?;
+        let partition = partition_of_row(layout, table, key)?;
         let replicas = layout.preference_list(partition).owners(replication_factor).to_vec();
         for (node, value) in &holders {
             if !replicas.contains(node) {
@@ -146,7 +153,7 @@ fn check_replicas_match(
 }
 
 /// Checks on every disk that each Merkle leaf equals the sum of the hashes of its rows.
-fn check_merkle_leaves(disks: &Disks) -> anyhow::Result<()> {
+fn check_merkle_leaves(layout: &Layout, disks: &Disks) -> anyhow::Result<()> {
     for (node, rows) in disks {
         let mut sums: BTreeMap<Bytes, u128> = BTreeMap::new();
         for ((family, key), value) in rows {
@@ -158,18 +165,14 @@ fn check_merkle_leaves(disks: &Disks) -> anyhow::Result<()> {
                 // The keys of other tables cannot be split into routing and sort keys here.
                 _ => continue,
             };
-            let partition = key.first_chunk::<4>().context("a row key has no partition prefix")?;
+            let partition = partition_of_row(layout, table, key)?;
             let (routing, sort) =
                 key[4..].split_at_checked(ROUTING_BYTES).context("a row key is too short")?;
             let hash = RowHash::of(routing, sort);
             let flags = value.first().copied().unwrap_or_default();
             let element = hash.element(flags >> 1 & 1, &value[1..]);
-            let leaf_key = quorate::replication::leaf_key(
-                table,
-                flags >> 3,
-                Partition::from_be_bytes(*partition),
-                hash.leaf(),
-            );
+            let leaf_key =
+                quorate::replication::leaf_key(table, flags >> 3, partition, hash.leaf());
             let sum = sums.entry(leaf_key).or_default();
             *sum = sum.wrapping_add(element);
         }

@@ -120,7 +120,7 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
 async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     let world = phases::create_world(seed, plan, options);
     let state = Arc::new(State {
-        keys: (0..plan.keys).filter_map(|n| Key::new(format!("key/{n:02}")).ok()).collect(),
+        keys: (0..plan.keys).filter_map(|n| plan.key(&format!("key/{n:02}"))).collect(),
         phase: SharedPhase::default(),
         replication_factor: usize::from(plan.copies),
         ledger: Mutex::default(),
