@@ -595,6 +595,78 @@ pub const TABLE: &[Entry] = &[
         2,
         "I2: a wiped replica counts with only one intact source",
     ),
+    test(
+        Mutation::SplitKeepsEpoch,
+        ("members", "split_rules::every_partition_whose_bounds_change_gets_a_new_epoch"),
+        1,
+        "a node with an older layout would take a part for the whole",
+    ),
+    test(
+        Mutation::SplitWhileJoining,
+        ("members", "split_rules::bounds_stay_while_a_replica_is_joining"),
+        1,
+        "a split hides a joining replica",
+    ),
+    test(
+        Mutation::SplitDuringPlan,
+        ("members", "split_rules::bounds_stay_while_a_plan_is_in_progress"),
+        1,
+        "a layout and its target have different partitions",
+    ),
+    test(
+        Mutation::SplitForgetsWatermark,
+        ("members", "splits::new_partitions_inherit_the_watermarks_even_if_a_node_skips_layouts"),
+        2,
+        "I4: a new partition would accept purged rows",
+    ),
+    test(
+        Mutation::SplitForgetsCatchUp,
+        ("members", "splits::replica_that_has_caught_up_counts_for_new_partitions"),
+        2,
+        "a complete replica stops counting toward quorums",
+    ),
+    test(
+        Mutation::SplitForgetsRebuild,
+        ("members", "splits::wiped_node_counts_only_for_the_parts_of_rebuilt_partitions"),
+        2,
+        "a rebuilt replica stops counting toward quorums",
+    ),
+    test(
+        Mutation::StaleLeavesUsed,
+        ("members", "splits::exchange_after_a_split_does_not_overlook_a_missing_row"),
+        2,
+        "I3: an exchange completes although a replica lacks a row",
+    ),
+    test(
+        Mutation::StaleLeavesForgotten,
+        ("members", "splits::exchange_after_a_split_and_a_restart_does_not_overlook_a_missing_row"),
+        2,
+        "I3: an exchange completes although a replica lacks a row",
+    ),
+    test(
+        Mutation::ScanPastRange,
+        ("members", "splits::listing_is_complete_and_ordered_while_ranges_move"),
+        2,
+        "I2: a listing omits the keys of later ranges",
+    ),
+    test(
+        Mutation::HandoffPastRange,
+        ("members", "splits::handoff_of_a_range_leaves_the_other_ranges_in_place"),
+        2,
+        "I6: a handoff includes rows of other ranges",
+    ),
+    test(
+        Mutation::EraseSplitOffRow,
+        ("members", "splits::erasure_skips_a_row_that_was_split_off"),
+        2,
+        "a row is erased under the watermark of another partition",
+    ),
+    test(
+        Mutation::WidenAtOnce,
+        ("members", "split_rules::range_gains_and_loses_one_replica_per_epoch"),
+        1,
+        "the majorities of consecutive epochs do not intersect",
+    ),
 ];
 
 /// Formats the list of planted bugs: the effect of each bug, the check that detects it, and the

@@ -213,6 +213,30 @@ mutations! {
     PackOnFullDisks = "pack-on-full-disks",
     /// Packs are written although a member runs a release without packing.
     PackForOldMembers = "pack-for-old-members",
+    /// A partition keeps its epoch although its bounds change.
+    SplitKeepsEpoch = "split-keeps-epoch",
+    /// A partition is split while one of its replicas is joining.
+    SplitWhileJoining = "split-while-joining",
+    /// A partition is split while a plan is in progress.
+    SplitDuringPlan = "split-during-plan",
+    /// A new partition does not inherit the fence and the purge watermark of its parent.
+    SplitForgetsWatermark = "split-forgets-watermark",
+    /// A new partition does not inherit that the local replica of its parent has caught up.
+    SplitForgetsCatchUp = "split-forgets-catch-up",
+    /// A new partition does not inherit that the local replica of its parent is rebuilt.
+    SplitForgetsRebuild = "split-forgets-rebuild",
+    /// An exchange uses Merkle leaves that have not been recomputed since a split.
+    StaleLeavesUsed = "stale-leaves-used",
+    /// A restart forgets which Merkle leaves must be recomputed after a split.
+    StaleLeavesForgotten = "stale-leaves-forgotten",
+    /// A replica continues a scan beyond the end of its range.
+    ScanPastRange = "scan-past-range",
+    /// The handoff of a range includes the rows of the later ranges of its shard.
+    HandoffPastRange = "handoff-past-range",
+    /// A purge erases a row that a split has moved to another partition.
+    EraseSplitOffRow = "erase-split-off-row",
+    /// A range gets all of its missing replicas in one step.
+    WidenAtOnce = "widen-at-once",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -4,6 +4,7 @@
 //! replicas does not matter. Each step replaces, adds or removes one replica. Adding replicas one at
 //! a time keeps the majorities of consecutive epochs intersecting.
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{Epoch, LIST_LENGTH_MAX, LayoutAssignment, Partition, Reassignment, ShardRange};
 use crate::types::{DiskId, NodeId};
 
@@ -63,7 +64,10 @@ impl NextLayoutBuilder<'_> {
             return None;
         }
         let change = self.next_change(range, target)?;
-        let next = change.applied_to(range);
+        let next = match is_planted(Mutation::WidenAtOnce) {
+            true => target.clone(),
+            false => change.applied_to(range),
+        };
         self.reassign_range(partition, next.replica_nodes(), change)?;
         Some(next)
     }
@@ -95,12 +99,12 @@ impl NextLayoutBuilder<'_> {
         replicas: &[NodeId],
         change: ReplicaChange,
     ) -> Option<()> {
-        let propose = |node: &NodeId| match change.joining == Some(*node) {
+        let current = ReplicaAssignments::of(self.layout, partition, replicas.len());
+        let propose = |node: &NodeId| match current.seat(*node).is_none() {
             true => ProposedReplica::Given { node: *node, disk: DiskId::from_bytes([0; 16]) },
             false => ProposedReplica::Kept(*node),
         };
         let proposed: Vec<ProposedReplica> = replicas.iter().map(propose).collect();
-        let current = ReplicaAssignments::of(self.layout, partition, replicas.len());
         let next = current.next(&proposed, &self.progress(partition), self.epoch).ok()?;
         let stored = |it: &ReplicaAssignment| LayoutAssignment { node: it.node, since: it.since };
         let tenures = next.owners.iter().filter(|it| it.since != Epoch::FIRST);

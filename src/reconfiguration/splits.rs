@@ -18,6 +18,7 @@
 
 use bytes::Bytes;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{
     Epoch, Layout, LayoutDraft, LayoutError, LayoutVersion, Partition, RANGES_MAX, Reassignment,
     ShardRange, SplitShard, is_valid_boundary,
@@ -49,7 +50,8 @@ impl ReplicaAssignments {
     /// # Errors
     /// Returns [`SplitError::Joining`] until the previous reassignment is recorded as complete.
     pub fn after_split(&self, epoch: Epoch) -> Result<Self, SplitError> {
-        match self.before.is_empty() {
+        let epoch = if is_planted(Mutation::SplitKeepsEpoch) { self.epoch } else { epoch };
+        match self.before.is_empty() || is_planted(Mutation::SplitWhileJoining) {
             true => Ok(Self { epoch, ..self.clone() }),
             false => Err(SplitError::Joining),
         }
@@ -71,7 +73,7 @@ impl<'a> SplitBuilder<'a> {
     /// # Errors
     /// Returns [`SplitError::PlanInProgress`] if `layout` has a target.
     pub fn new(layout: &'a Layout, nonce: u32) -> Result<Self, SplitError> {
-        if layout.course().goal.is_some() {
+        if layout.course().goal.is_some() && !is_planted(Mutation::SplitDuringPlan) {
             return Err(SplitError::PlanInProgress);
         }
         let mut next = layout.successor();

@@ -1,6 +1,7 @@
 //! Removal of rows from the local replica, together with their inline bytes, acceptor state and
 //! Merkle tree entries.
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, RowUpdate, Rows};
 
@@ -39,7 +40,8 @@ impl Replica {
         self.rows
             .update(row.table.family(), key.clone(), |value| {
                 let local = value.map(|value| digest_of(record_in(value)));
-                let is_split_off = self.standings().partition_now(row, partition) != partition;
+                let is_split_off = self.standings().partition_now(row, partition) != partition
+                    && !is_planted(Mutation::EraseSplitOffRow);
                 if local != digest || is_split_off {
                     return Ok(RowUpdate { batch: Batch::new(), outcome: false });
                 }

@@ -25,6 +25,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::membership::{ActivationGuard, LayoutPreparer};
 use crate::ring::{Layout, LayoutVersion, Partition};
@@ -58,6 +59,9 @@ impl StaleLeaves {
             marks.extend(partition.map(|partition| (partition, version)));
             Visit::Next
         })?;
+        if is_planted(Mutation::StaleLeavesForgotten) {
+            marks.clear();
+        }
         Ok(Self { rows, marks: Mutex::new(marks), marked: Arc::default() })
     }
 
@@ -107,9 +111,15 @@ impl LocalStatus {
         // The state in memory may precede the commit, because nothing uses a new partition before
         // its layout is active.
         for &descent in &changes.created {
-            self.floors.inherit(descent, &mut batch)?;
-            self.tenures.inherit(descent, &mut batch);
-            self.rebuilt.inherit(descent, &mut batch);
+            if !is_planted(Mutation::SplitForgetsWatermark) {
+                self.floors.inherit(descent, &mut batch)?;
+            }
+            if !is_planted(Mutation::SplitForgetsCatchUp) {
+                self.tenures.inherit(descent, &mut batch);
+            }
+            if !is_planted(Mutation::SplitForgetsRebuild) {
+                self.rebuilt.inherit(descent, &mut batch);
+            }
         }
         for &partition in &changes.changed {
             batch.put(Family::Local, key(partition), version.0.to_le_bytes().to_vec());

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{Layout, Partition, PartitionBounds, ShardSegment};
 use crate::store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
 
@@ -30,7 +31,10 @@ pub(in crate::replication) fn end_of_segment(
     routing: &Bytes,
     from: &[u8],
 ) -> Option<Bytes> {
-    if !table.is_index() || layout.splits().shard(routing)?.ranges.len() == 1 {
+    if !table.is_index()
+        || layout.splits().shard(routing)?.ranges.len() == 1
+        || is_planted(Mutation::ScanPastRange)
+    {
         return None;
     }
     let (kind, key) = split_sort_key(table, from);

@@ -18,15 +18,17 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use serde_bytes::ByteBuf;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::merkle::LeafSet;
 use crate::reconfiguration::{ReplicaAssignments, may_drop_replica};
 use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::key_intervals::KeyIntervals;
 use crate::replication::replica::message::{HandoffRow, ReadDetail, WireRowKey};
 use crate::replication::replica::non_owned::NonOwnedRow;
 use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::table::TableId;
-use crate::ring::Partition;
+use crate::ring::{Partition, PartitionBounds, ShardSegment};
 use crate::types::NodeId;
 
 use super::diff::{RowDigest, RowPage};
@@ -66,7 +68,7 @@ impl Repair {
         let assignments = ReplicaAssignments::of(&scope.layout, partition, usize::from(tree.n));
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
-            let (first, keys) = (start.clone(), scope.keys(tree.table));
+            let (first, keys) = (start.clone(), keys_to_hand_off(scope, tree.table));
             let page = self.rows().scan_with(move |meta| {
                 local::read_page(meta, &keys, tree, &LeafSet::all(), &first)
             });
@@ -213,6 +215,16 @@ impl Repair {
         self.pause_for(Duration::from_millis(u64::from(pause_millis))).await;
         Ok(lacking)
     }
+}
+
+/// Returns the keys of the partition. The node may still be a replica of the keys beyond them.
+fn keys_to_hand_off(scope: &PartitionScope, table: TableId) -> KeyIntervals {
+    if is_planted(Mutation::HandoffPastRange)
+        && let Some(PartitionBounds::Range(segment)) = scope.layout.bounds(scope.partition)
+    {
+        return KeyIntervals::of_segment(&ShardSegment { end: None, ..segment }, table);
+    }
+    scope.keys(table)
 }
 
 /// Returns whether `node` may delete a row that it has sent to all replicas. `lacking` are the

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, Worker, probe};
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::table::TableId;
@@ -85,7 +86,9 @@ impl Repair {
         scope: &PartitionScope,
     ) -> Result<Trees, ReplicationError> {
         let partition = scope.partition;
-        if self.local_status().stale_leaves.contains(partition) {
+        if self.local_status().stale_leaves.contains(partition)
+            && !is_planted(Mutation::StaleLeavesUsed)
+        {
             let reason = "the replica is recomputing its Merkle trees after a split".to_owned();
             return Err(unavailable(reason));
         }

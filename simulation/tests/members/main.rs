@@ -2,6 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod balance;
+mod split_rules;
+mod splits;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
