@@ -80,7 +80,7 @@ impl FetchEntry {
             routing: Bytes::copy_from_slice(routing),
             sort: Bytes::copy_from_slice(extent),
         };
-        let partition = Partition::from_be_bytes(*partition);
+        let partition = Partition::home_from_be_bytes(*partition)?;
         Some(Self { partition, row, extent: ExtentId::from_bytes(*extent) })
     }
 }

@@ -83,6 +83,13 @@ impl Partition {
     pub const fn from_be_bytes(bytes: [u8; 4]) -> Self {
         Self(u32::from_be_bytes(bytes))
     }
+
+    /// Decodes the home under which a row is stored. Returns `None` for the number of any other
+    /// partition, which only a corrupt key can contain.
+    #[must_use]
+    pub fn home_from_be_bytes(bytes: [u8; 4]) -> Option<Self> {
+        Some(Self::from_be_bytes(bytes)).filter(|partition| *partition == partition.home())
+    }
 }
 
 impl From<u32> for Partition {

@@ -165,7 +165,7 @@ impl GcEntryKey {
             routing: Bytes::copy_from_slice(routing),
             sort: Bytes::copy_from_slice(sort),
         };
-        let partition = Partition::from_be_bytes(*partition);
+        let partition = Partition::home_from_be_bytes(*partition)?;
         Some(Self { partition, object, id: id.try_into().ok()? })
     }
 }

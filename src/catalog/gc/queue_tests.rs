@@ -66,11 +66,11 @@ fn stored_object(body: BodyLocation) -> Box<StoredObject> {
 proptest! {
     #[test]
     fn queue_key_round_trips(
-        partition: u32, routing: Vec<u8>, sort in prop::collection::vec(any::<u8>(), 0..1100),
+        partition: u16, routing: Vec<u8>, sort in prop::collection::vec(any::<u8>(), 0..1100),
         id: [u8; 16],
     ) {
         let object = ObjectName { routing: routing.into(), sort: sort.into() };
-        let partition = Partition::from_be_bytes(partition.to_be_bytes());
+        let partition = Partition(partition.into());
         let name = GcEntryKey { partition, object, id };
 
         prop_assert_eq!(GcEntryKey::parse(&name.key()), Some(name));

@@ -72,7 +72,7 @@ impl HintKey {
         let (routing, sort) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
         Some(Self {
             target: NodeId::from_bytes(*target),
-            partition: Partition::from_be_bytes(*partition),
+            partition: Partition::home_from_be_bytes(*partition)?,
             row: RowKey {
                 table: TableId::from_number(table)?,
                 routing: Bytes::copy_from_slice(routing),
@@ -195,11 +195,11 @@ mod tests {
     proptest! {
         #[test]
         fn hint_key_round_trips(
-            target: [u8; 16], partition: u32, table in 0..4_usize, routing: Vec<u8>, sort: Vec<u8>,
+            target: [u8; 16], partition: u16, table in 0..4_usize, routing: Vec<u8>, sort: Vec<u8>,
         ) {
             let hint_key = HintKey {
                 target: NodeId::from_bytes(target),
-                partition: Partition::from_be_bytes(partition.to_be_bytes()),
+                partition: Partition(partition.into()),
                 row: RowKey {
                     table: TableId::SHARDED[table],
                     routing: routing.into(),
