@@ -3,15 +3,18 @@
 //! The groups differ in whether a fallback node can hold hints for them. A member that is down
 //! holds back only the groups for which it may hold hints, so their watermarks can lag behind.
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
+
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::causality::HybridTime;
 
 use super::table::TableId;
 
 /// The purge watermarks of a partition. `records` is never lower than the other two.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Encoding", into = "Encoding")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PurgeWatermarks {
     /// The watermark of objects, object versions, uploads and single-value keys.
     pub(in crate::replication) records: HybridTime,
@@ -21,33 +24,51 @@ pub(crate) struct PurgeWatermarks {
     pub(in crate::replication) siblings: HybridTime,
 }
 
-/// The wire format. Equal watermarks are encoded as one time, which earlier releases understand.
-/// Those releases reject the other form, so they never apply a watermark to the wrong table.
+/// The wire format of watermarks that differ. Equal watermarks are encoded as one time, which
+/// earlier releases understand. Those releases reject this form, so they never apply a watermark to
+/// the wrong table.
 #[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum Encoding {
-    Equal(HybridTime),
-    Separate { r: HybridTime, e: HybridTime, s: HybridTime },
+struct SeparateWatermarks {
+    r: HybridTime,
+    e: HybridTime,
+    s: HybridTime,
 }
 
-impl From<Encoding> for PurgeWatermarks {
-    fn from(encoding: Encoding) -> Self {
-        match encoding {
-            Encoding::Equal(time) => time.into(),
-            Encoding::Separate { r, e, s } => {
-                Self { records: r, extents: e.min(r), siblings: s.min(r) }
-            }
+impl Serialize for PurgeWatermarks {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { records: r, extents: e, siblings: s } = *self;
+        match self.are_equal() {
+            true => r.serialize(serializer),
+            false => SeparateWatermarks { r, e, s }.serialize(serializer),
         }
     }
 }
 
-impl From<PurgeWatermarks> for Encoding {
-    fn from(watermarks: PurgeWatermarks) -> Self {
-        let PurgeWatermarks { records, extents, siblings } = watermarks;
-        match watermarks.are_equal() {
-            true => Self::Equal(records),
-            false => Self::Separate { r: records, e: extents, s: siblings },
-        }
+/// A decoder for both forms. An untagged enum would first buffer its input, and would allocate memory
+/// for the lengths that a corrupt message declares.
+struct EitherForm;
+
+impl<'de> Visitor<'de> for EitherForm {
+    type Value = PurgeWatermarks;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("one purge watermark, or one for each group of tables")
+    }
+
+    fn visit_u64<E: de::Error>(self, time: u64) -> Result<Self::Value, E> {
+        Ok(HybridTime(time).into())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+        let SeparateWatermarks { r, e, s } =
+            Deserialize::deserialize(MapAccessDeserializer::new(map))?;
+        Ok(PurgeWatermarks { records: r, extents: e.min(r), siblings: s.min(r) })
+    }
+}
+
+impl<'de> Deserialize<'de> for PurgeWatermarks {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(EitherForm)
     }
 }
 
