@@ -117,7 +117,7 @@ impl Topology {
 /// Counts the range replicas that the target layout assigns to a node that does not have them.
 pub(super) fn range_moves(layout: &Layout, target: &Layout) -> usize {
     let gains = target.splits().ranges().map(|range| {
-        let current = layout.preference_list(range.partition);
+        let current = ReplicaSet::of(layout, range.partition);
         range.replica_nodes().iter().filter(|node| !current.is_owner(**node, usize::MAX)).count()
     });
     gains.sum()

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn every_section_has_keys() {
-        assert_eq!(sections().len(), 14);
+        assert_eq!(sections().len(), 16);
         for section in sections() {
             assert!(!keys_of(section).unwrap().is_empty(), "{section}");
         }

@@ -27,6 +27,7 @@ pub(super) mod row_locks;
 mod scan;
 mod scan_conflicts;
 mod scan_page;
+mod scan_query;
 mod serve;
 pub(super) mod tally;
 mod write;
@@ -64,7 +65,7 @@ pub use fanout::{Fanout, Payload, QuorumFailure, WriteResponse};
 pub(super) use read::count_read;
 pub use read::{HeldBy, ReadReceipt};
 pub(super) use scan::RowReader;
-pub use scan::{ScanEntry, ScanPage, ScanQuery};
+pub use scan_query::{ScanEntry, ScanPage, ScanQuery};
 pub use write::{NewWrite, WriteReceipt};
 
 /// The longest delay that [`QuorumCoordinator::unresponsive_at`] adds.

@@ -15,81 +15,22 @@ use futures_util::future::{BoxFuture, join_all};
 use crate::env::probe;
 use crate::env::{deadline_in, timeout_at};
 use crate::membership::Liveness;
-use crate::replication::quorum::level::{Level, ServiceLevel};
+use crate::replication::quorum::level::ServiceLevel;
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::ReplicationError;
 use crate::replication::replica::key_intervals::sort_intervals;
 use crate::replication::replica::message::{
-    ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest, ScanVisibility, SliceRequest,
+    ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest, SliceRequest,
 };
 use crate::replication::replica::row_key::{RowKey, partition_in};
 use crate::replication::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices};
-use crate::replication::replica::table::TableId;
 use crate::ring::{Epoch, Layout, ShardSegment};
 use crate::store::next_prefix;
 use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::QuorumCoordinator;
 use super::scan_page::{SliceProgress, lagging_slices, page, request_limits};
-
-/// The parameters of a scan.
-#[derive(Clone, Debug)]
-pub struct ScanQuery {
-    /// The table to scan.
-    pub table: TableId,
-    /// The routing keys of the slices to merge.
-    pub slices: Vec<Bytes>,
-    /// The prefix that all returned sort keys must have.
-    pub prefix: Bytes,
-    /// The delimiter that groups sort keys into common prefixes, as in an S3 listing.
-    pub delimiter: Option<Bytes>,
-    /// The first sort key of the range.
-    pub from: Bytes,
-    /// The maximum number of entries to return.
-    pub max: usize,
-    /// The replication factor.
-    pub n: usize,
-    /// The consistency level.
-    pub level: Level,
-    /// Whether hidden rows are included.
-    pub shown: ScanVisibility,
-}
-
-/// One entry of a scan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScanEntry {
-    /// A live row.
-    Row {
-        /// The sort key.
-        sort: Bytes,
-        /// The record.
-        record: Bytes,
-    },
-    /// A common prefix of at least one live row.
-    Prefix(Bytes),
-}
-
-impl ScanEntry {
-    /// Returns the entry's position in listing order.
-    #[must_use]
-    pub fn position(&self) -> &Bytes {
-        match self {
-            Self::Row { sort, .. } => sort,
-            Self::Prefix(prefix) => prefix,
-        }
-    }
-}
-
-/// One page of a scan.
-#[derive(Clone, Debug)]
-pub struct ScanPage {
-    /// The entries in order.
-    pub entries: Vec<ScanEntry>,
-    /// The [`ScanQuery::from`] of the next page, or `None` if this is the last page.
-    pub next: Option<Bytes>,
-    /// The consistency level achieved, and whether service was degraded.
-    pub served: ServiceLevel,
-}
+use super::scan_query::{ScanEntry, ScanPage, ScanQuery};
 
 /// The hedge delay of a scan, as a multiple of the hedge delay of a read.
 const SCAN_HEDGE_FACTOR: u32 = 5;

@@ -12,7 +12,8 @@ use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::scan_codec::ScanItem;
 use crate::replication::replica::table::Presence;
 
-use super::scan::{PageScan, ScanEntry, ScanQuery};
+use super::scan::PageScan;
+use super::scan_query::{ScanEntry, ScanQuery};
 
 /// The number of keys in one slice that are read concurrently.
 const CONCURRENT_READS: usize = 16;

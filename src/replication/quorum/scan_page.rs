@@ -9,7 +9,7 @@ use crate::replication::quorum::level::ServiceLevel;
 use crate::replication::replica::scan_codec::{ScanItem, SliceRows, Tombstone};
 use crate::store::next_prefix;
 
-use super::scan::{ScanEntry, ScanPage};
+use super::scan_query::{ScanEntry, ScanPage};
 
 /// The maximum number of requests per slice for one page. It ends a page early when there are very
 /// many tombstones.
