@@ -42,9 +42,9 @@ attempt() {
 attempt kill-one --seconds 15
 attempt kill-all --seconds 15
 attempt split-sides --seconds 15
-attempt run register cdp --seconds 25
+attempt run list dgp --seconds 15
 attempt run cas-register clock+pause+halves --seconds 30
-attempt run list x --seconds 20
+attempt run register x --seconds 20
 attempt run siblings sm --seconds 20
 attempt run kv-register dpr --seconds 30
 attempt run packing dp --seconds 20
