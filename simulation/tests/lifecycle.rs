@@ -13,6 +13,7 @@ use quorate::catalog::{
     Catalog, CatalogError, CompletedPart, DeletionRequest, GcSettings, ListObjects, ListUploads,
     NewObject, ObjectLock, ObjectRecord, VersionId, WriteCondition,
 };
+use quorate::codec::murmur128;
 use quorate::env::UnixMillis;
 use quorate::registry::settings::lifecycle::{
     Expiration, LifecycleFilter, Transition, TransitionTime,
@@ -320,10 +321,14 @@ fn removed_rule_does_not_abort_uploads_on_later_pages() {
         harness.set_rules(vec![LifecycleRule { abort_uploads: Some(1), ..rule() }]).await;
         let catalog = harness.catalog(2);
         let mut created = Vec::new();
-        // A page holds 1,000 uploads.
+        // A page holds 1,000 uploads of one index shard, so all keys are in the first shard.
+        let name = |hundred: u32, number: u32| {
+            let mut names = (0..1_000).map(|suffix| format!("{hundred:02}-{number:02}-{suffix}"));
+            names.find(|name| murmur128(name.as_bytes()).is_multiple_of(16)).unwrap()
+        };
         for hundred in 0..11 {
             let begin = |number| {
-                let name = format!("{hundred:02}-{number:02}");
+                let name = name(hundred, number);
                 let (catalog, bucket) = (catalog.clone(), Arc::clone(&harness.bucket));
                 async move { catalog.uploads().create(&bucket, key(&name), NewObject::default()).await }
             };
@@ -332,7 +337,7 @@ fn removed_rule_does_not_abort_uploads_on_later_pages() {
         }
         // Waits for the first scan after the uploads have expired.
         harness.sleep_until(DAY + Duration::from_secs(FIRST_SCAN_SECONDS - 5)).await;
-        while catalog.uploads().get(&harness.bucket, &key("00-00"), created[0]).await.is_ok() {
+        while catalog.uploads().get(&harness.bucket, &key(&name(0, 0)), created[0]).await.is_ok() {
             harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
         }
 

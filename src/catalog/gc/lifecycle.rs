@@ -15,9 +15,8 @@
 //!   hides a version.* The deletion checks that the version is the listed one and still has the
 //!   same rank.
 //! - *Two nodes scan one key because their liveness views or layouts differ.* Deletions are
-//!   idempotent. An
-//!   expired object does not get two delete markers, because the second deletion finds a different
-//!   write.
+//!   idempotent. An expired object does not get two delete markers, because the second deletion
+//!   finds a different write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
 //!   its peers (`NodeContext::time_of_day`).
