@@ -45,6 +45,9 @@ struct Store {
 
 type Shared = Arc<Store>;
 
+/// The number of operations in each test.
+const OPERATIONS: u64 = 1_000;
+
 impl Store {
     fn triggers(&self, bug: Bug) -> bool {
         let mut count = self.count.lock();
@@ -152,12 +155,18 @@ async fn violations(bug: Bug) -> Vec<String> {
     let load = Load::new(client, Arc::clone(&clock), vec![address], history);
 
     let clients = load.start(&tasks, 4, 7);
-    clock.sleep(Duration::from_secs(2)).await;
+    // A bug affects one write in 20, so the load runs for a number of operations and not for a time.
+    for _ in 0..1_200 {
+        clock.sleep(Duration::from_millis(100)).await;
+        if load.size().0 >= OPERATIONS {
+            break;
+        }
+    }
     load.stop(clients).await;
     load.audit().await;
 
     drop(server);
-    assert!(load.size().0 > 50, "only {} operations", load.size().0);
+    assert!(load.size().0 >= OPERATIONS, "only {} operations", load.size().0);
     load.violations()
 }
 
