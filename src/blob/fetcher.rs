@@ -242,17 +242,13 @@ impl ExtentFetcher {
                 let (mut entries, next) = page.await?;
                 entries.retain(|entry| urgency_of(entry) == urgency);
                 let now = clock.monotonic();
-                let mut due = Vec::new();
-                for entry in entries {
-                    match backoffs.get(&entry.extent) {
-                        Some(backoff)
-                            if backoff.at > now && backoff.sources == self.sources_of(&entry) =>
-                        {
-                            next_backoffs.insert(entry.extent, *backoff);
-                        }
-                        _ => due.push(entry),
-                    }
-                }
+                let is_waiting = |entry: &FetchEntry| {
+                    let backoff = backoffs.get(&entry.extent);
+                    backoff.is_some_and(|it| it.at > now && it.sources == self.sources_of(entry))
+                };
+                let (waiting, due): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_waiting);
+                let waiting = waiting.iter().filter_map(|it| backoffs.get_key_value(&it.extent));
+                next_backoffs.extend(waiting.map(|(extent, backoff)| (*extent, *backoff)));
                 self.fetch_all(due, backoffs, &mut next_backoffs).await?;
                 from = next;
             }

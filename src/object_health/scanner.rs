@@ -273,13 +273,15 @@ impl ObjectMonitor {
             state.generation
         };
         for bucket in self.catalog.directory().buckets() {
+            let mut segments = Vec::new();
             for (shard, routing) in ShardId::all_of(&bucket) {
-                for segment in layout.segments_of_shard(&routing) {
-                    if self.is_scanner(layout, segment.partition, &down)
-                        && !self.scan_segment(&bucket, (shard, &segment), generation).await
-                    {
-                        return false;
-                    }
+                segments
+                    .extend(layout.segments_of_shard(&routing).into_iter().map(|it| (shard, it)));
+            }
+            segments.retain(|(_, segment)| self.is_scanner(layout, segment.partition, &down));
+            for (shard, segment) in segments {
+                if !self.scan_segment(&bucket, (shard, &segment), generation).await {
+                    return false;
                 }
             }
         }

@@ -198,18 +198,11 @@ impl Catalog {
                     shown: ScanVisibility::Ordinary,
                 };
                 let page = self.coordinator.scan(&query).await?;
-                next = page.next;
-                for entry in page.entries {
-                    let ScanEntry::Row { sort, record } = entry else { continue };
-                    let Some(row) = RowVersion::decode(table, &sort, &record)? else { continue };
-                    if is_beyond(row.key.as_bytes(), &last) {
-                        next = None;
-                    } else if let BodyLocation::Packed(packed) = &row.object.body
-                        && pack.holds(&row.object.body)
-                    {
-                        entries.push(IndexEntry::new(&row.key, row.version, packed.length));
-                    }
-                }
+                let mut rows = decode_rows(table, page.entries)?;
+                let scanned = rows.len();
+                rows.retain(|row| !is_beyond(row.key.as_bytes(), &last));
+                next = page.next.filter(|_| rows.len() == scanned);
+                entries.extend(rows.iter().filter_map(|row| index_entry(pack, row)));
                 self.yield_to_clients().await;
             }
         }
@@ -275,4 +268,21 @@ impl Catalog {
         let busy = u64::from(self.coordinator.replica().pause_millis());
         self.coordinator.site().clock.sleep(std::time::Duration::from_millis(busy)).await;
     }
+}
+
+/// Decodes the object versions on one page of a scan.
+fn decode_rows(table: TableId, entries: Vec<ScanEntry>) -> Result<Vec<RowVersion>, CatalogError> {
+    let mut rows = Vec::new();
+    for entry in entries {
+        if let ScanEntry::Row { sort, record } = entry {
+            rows.extend(RowVersion::decode(table, &sort, &record)?);
+        }
+    }
+    Ok(rows)
+}
+
+/// Returns the index entry of a row whose body is in `pack`.
+fn index_entry(pack: PackRef<'_>, row: &RowVersion) -> Option<IndexEntry> {
+    let BodyLocation::Packed(packed) = &row.object.body else { return None };
+    pack.holds(&row.object.body).then(|| IndexEntry::new(&row.key, row.version, packed.length))
 }

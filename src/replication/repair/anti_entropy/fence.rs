@@ -249,19 +249,17 @@ impl Repair {
             let fencing = group.iter().map(|member| self.fence_at(scope, *member, fence));
             for (member, oldest) in group.iter().zip(join_all(fencing).await) {
                 let name = || peers.name_of(*member);
+                let failure = |error| format!("cannot fence node {}: {error}", name());
                 match oldest {
                     Ok(Some(oldest)) if oldest <= plus_drift(fence) => {
                         let reason = format!("node {} still holds an older hint", name());
                         responses.obstacle = Some(reason);
                     }
                     Ok(_) => responses.confirming.push(*member),
-                    Err(error) => {
-                        let reason = format!("cannot fence node {}: {error}", name());
-                        if replicas.contains(member) || first.contains(member) {
-                            return Err(unavailable(reason));
-                        }
-                        responses.obstacle = Some(reason);
+                    Err(error) if replicas.contains(member) || first.contains(member) => {
+                        return Err(unavailable(failure(error)));
                     }
+                    Err(error) => responses.obstacle = Some(failure(error)),
                 }
             }
         }
