@@ -159,3 +159,20 @@ mod tests {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::variables::apply;
+    use super::Config;
+
+    #[test]
+    fn every_default_value_is_accepted_from_an_environment_variable() {
+        let settings = Config::default().settings();
+        for (name, value) in settings.iter().filter(|(name, _)| name.contains('.')) {
+            let variable = format!("QUORATE_{}", name.replace('.', "__").to_uppercase());
+            let without_explanation = value.split(" (").next().unwrap();
+            let applied = apply(&mut toml::Table::new(), &variable, without_explanation);
+            assert!(applied.is_ok(), "{applied:?}");
+        }
+    }
+}

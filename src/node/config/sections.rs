@@ -285,6 +285,7 @@ pub struct Store {
     /// Total size of the RocksDB write buffers of all tables. Small disks use a smaller size.
     pub write_buffers: ByteCount,
     /// Whether RocksDB writes inline bodies of at least 1 KiB to blob files.
+    #[serde(deserialize_with = "flag")]
     pub blob_files: bool,
     /// Size at which a segment file is closed. Small disks use a smaller size.
     pub segment_size: ByteCount,
