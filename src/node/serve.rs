@@ -163,13 +163,7 @@ impl RunningNode {
         )
         .await
         .context("cannot start the node")?;
-        node.topology.configure_healing(config.repair.healing());
-        node.topology.set_split_size(config.index.split_size);
-        node.start_packing(config.packing.settings());
-        if let Some(vault) = VaultClient::of(&config.vault, &node)? {
-            node.workers.start([vault.watcher()]);
-            node.catalog.rely_on_keeper(vault);
-        }
+        configure_background_work(&config, &node)?;
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let servers =
@@ -405,6 +399,18 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
             purge_lag: config.repair.purge_lag,
         },
     }
+}
+
+/// Applies the settings for healing and range splits, and starts packing and the Vault watcher.
+fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()> {
+    node.topology.configure_healing(config.repair.healing());
+    node.topology.set_split_size(config.index.split_size);
+    node.start_packing(config.packing.settings());
+    if let Some(vault) = VaultClient::of(&config.vault, node)? {
+        node.workers.start([vault.watcher()]);
+        node.catalog.rely_on_keeper(vault);
+    }
+    Ok(())
 }
 
 /// Creates the backend of the admin API.

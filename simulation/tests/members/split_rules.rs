@@ -70,7 +70,8 @@ fn step(layout: &Layout) -> Option<Layout> {
 
 #[test]
 fn every_partition_whose_bounds_change_gets_a_new_epoch() {
-    let changes: [fn(&Layout) -> Result<Layout, SplitError>; 5] = [
+    type Change = fn(&Layout) -> Result<Layout, SplitError>;
+    let changes: [Change; 5] = [
         |layout| changed(layout, |builder| builder.set_replicas(&SHARD, 3, 5)),
         |layout| split(layout, "m"),
         doubled,
