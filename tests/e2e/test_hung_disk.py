@@ -38,7 +38,8 @@ def mounted(image, directory, size):
     try:
         yield pathlib.Path(run("findmnt", "-n", "-o", "SOURCE", directory)).name
     finally:
-        run("umount", directory)
+        # The kernel releases a nested loop device asynchronously, and keeps its backing file open until then.
+        until(lambda: subprocess.run(["umount", directory], check=False).returncode == 0, 30, lambda: "it is busy")
 
 
 class Disk:

@@ -61,7 +61,8 @@ def test_two_of_three_lost_nodes_are_recovered_by_following_the_advice(small_clu
     assert not any("node replace" in step for step in advice(first)), advice(first)
     assert_without_quorum(first, list(range(PARTITIONS)))
     assert read_all(first, "kept", dict(list(bodies.items())[:5])) == {503}
-    assert "start n3" in findings(first)["REBUILDING"]["next"]
+    # Gossip delivers the state of n2 before the failure detector has seen enough of its heartbeats.
+    wait_for(first, lambda: "start n3" in findings(first)["REBUILDING"]["next"])
 
     third.start(rebuild=True)
     wait_until_healthy(first)
