@@ -122,6 +122,7 @@ mod tests {
     use super::Config;
     use crate::node::config::Secret;
     use crate::node::config::keys::{keys_of, sections};
+    use crate::node::config::variables::apply;
     use crate::types::ByteCount;
 
     #[test]
@@ -158,12 +159,6 @@ mod tests {
             ]
         );
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::variables::apply;
-    use super::Config;
 
     #[test]
     fn every_default_value_is_accepted_from_an_environment_variable() {
