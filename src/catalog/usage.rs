@@ -40,10 +40,6 @@ const COUNT_TIME_DIVISOR: u32 = 20;
 /// exceeding a quota.
 const COUNT_TIME_DIVISOR_AT_QUOTA: u32 = 2;
 
-/// The number of rows up to which a count is cheap. If such a count is slow, the node is overloaded
-/// for other reasons, so its duration does not extend its reuse.
-const CHEAP_COUNT_ROWS: u64 = 1_000;
-
 /// How long an unused count stays in the cache.
 const CACHE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -156,7 +152,6 @@ impl ShardUsage {
 struct CachedCount {
     usage: Usage,
     started_at: Monotonic,
-    /// How long the count took, or zero if it was cheap.
     duration: Duration,
 }
 
@@ -203,12 +198,10 @@ fn usage_of_version_row(record: &[u8]) -> StorageAmount {
 struct UploadCounter {
     open: BTreeSet<UploadId>,
     total: OpenUploads,
-    rows: u64,
 }
 
 impl UploadCounter {
     fn visit(&mut self, sort: &[u8], record: &[u8]) {
-        self.rows += 1;
         let Some((_, upload)) = parse_upload_or_part_key(sort) else { return };
         let Ok(row) = decode_format::<UploadRow>(record) else { return };
         match row.kind {
@@ -302,40 +295,30 @@ impl CountSlot {
             return Ok(());
         }
         let segment = keys.segment(&*coordinator.layout()?);
-        let (usage, rows) =
-            count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
+        let usage = count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
         if keys.are_local(coordinator) {
-            let duration = match rows {
-                ..=CHEAP_COUNT_ROWS => Duration::ZERO,
-                _ => clock.monotonic().since(started_at),
-            };
+            let duration = clock.monotonic().since(started_at);
             *self.last.lock() = Some(CachedCount { usage, started_at, duration });
         }
         Ok(())
     }
 }
 
-/// Returns the usage of a segment and the number of rows that were read.
 async fn count_rows(
     coordinator: &Coordinator,
     segment: &ShardSegment,
-) -> Result<(Usage, u64), StoreError> {
+) -> Result<Usage, StoreError> {
     let replica = coordinator.replica();
     // Count uploads first, so that an upload that completes during the count is counted twice
     // instead of being missed.
     let uploads = replica.fold_segment(TableId::Uploads, segment, UploadCounter::visit).await?;
-    let (mut objects, mut rows) = (StorageAmount::default(), uploads.rows);
+    let mut objects = StorageAmount::default();
     for (table, count) in [
         (TableId::Objects, usage_of_object_row as fn(&[u8]) -> StorageAmount),
         (TableId::Versions, usage_of_version_row),
     ] {
-        let add = move |(sum, read): &mut (StorageAmount, u64), _: &[u8], record: &[u8]| {
-            *sum += count(record);
-            *read += 1;
-        };
-        let (sum, read) = replica.fold_segment(table, segment, add).await?;
-        objects += sum;
-        rows += read;
+        let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| *sum += count(record);
+        objects += replica.fold_segment(table, segment, add).await?;
     }
-    Ok((Usage { objects, open_uploads: uploads.total }, rows))
+    Ok(Usage { objects, open_uploads: uploads.total })
 }
