@@ -30,7 +30,7 @@ impl fmt::Debug for Token {
 }
 
 /// The unit of replication, Merkle trees, data transfer and verification. It is a token range of the
-/// initial ring, or a part of one that a [split](super::splits) created.
+/// initial ring, or a part of one that a split created.
 ///
 /// The low 16 bits of the number are the partition's home, and the high 16 bits are its serial
 /// number within that home. The partitions of the initial ring have serial number 0.
