@@ -51,6 +51,10 @@ const COUNT_AGE_MAX: Duration = Duration::from_secs(5);
 /// The minimum time between the last count and a recount for a write that would be rejected.
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 
+/// The time that a write waits before its recount, so that earlier writes and deletes also reach
+/// the replicas that were not part of their quorums.
+const REPLICATION_DELAY: Duration = Duration::from_millis(100);
+
 /// A segment, and the live replicas that have not been queried for it yet.
 type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 
@@ -117,7 +121,7 @@ impl Catalog {
         }
         // Recount before rejecting, because objects may have been deleted.
         let queried_at = ledger.estimate.lock().queried_at.unwrap_or(arrived);
-        clock.sleep_until(queried_at + RECOUNT_DELAY).await;
+        clock.sleep_until((queried_at + RECOUNT_DELAY).max(arrived + REPLICATION_DELAY)).await;
         self.recount(&scope, &ledger, (clock.monotonic(), Duration::ZERO)).await;
         if try_reserve() {
             return Ok(ledger);

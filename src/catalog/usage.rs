@@ -138,6 +138,8 @@ pub(super) struct ShardUsage {
     /// Older nodes do not count uploads.
     #[serde(default)]
     pub(super) open_uploads: OpenUploads,
+    /// The age of the count when the request arrived, or zero if the count started later. The
+    /// gateway adds its writes of that period to the count, so a greater age counts them twice.
     pub(super) age_millis: u64,
 }
 
@@ -234,7 +236,8 @@ impl UsageCache {
         age_max: Duration,
     ) -> Vec<CountResult> {
         let clock = &*coordinator.site().clock;
-        let with_slot = |keys| (self.of(&keys, clock.monotonic()), keys);
+        let received_at = clock.monotonic();
+        let with_slot = |keys| (self.of(&keys, received_at), keys);
         let slots: Vec<(Arc<CountSlot>, CountedKeys)> =
             segments.into_iter().map(with_slot).collect();
         let (sender, receiver) = oneshot::channel();
@@ -257,7 +260,7 @@ impl UsageCache {
                 return CountResult::NotLocal;
             }
             let Some(count) = *slot.last.lock() else { return CountResult::Unknown };
-            let age = clock.monotonic().since(count.started_at).as_millis();
+            let age = received_at.since(count.started_at).as_millis();
             let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
             let Usage { objects, open_uploads } = count.usage;
             CountResult::Counted(ShardUsage { amount: objects, open_uploads, age_millis })
