@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 
 use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::membership::facts::SCALING_REVISION;
-use crate::reconfiguration::SplitBuilder;
+use crate::reconfiguration::{SplitBuilder, SplitError};
 use crate::registry::{bucket_of, shards};
 use crate::replication::{ReplicaSet, ReplicationError};
 use crate::ring::{Layout, ShardSegment};
@@ -230,17 +230,20 @@ impl Topology {
             return Ok(());
         };
         let mut splits = 0;
-        for change in pending.iter() {
+        pending.retain(|change| {
             let result = match change {
                 PendingChange::Split { led, boundaries } => {
                     builder.split(&led.segment.routing, led.n, boundaries).map(|()| splits += 1)
                 }
                 PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing),
             };
-            if let Err(error) = result {
+            if let Err(error) = &result {
                 tracing::debug!(%error, "deferred a change to the ranges of an index shard");
             }
-        }
+            // Only a survey finds the deleted shards whose removal makes room for more ranges, and
+            // no survey starts while a change is pending.
+            !matches!(result, Err(SplitError::TooManyRanges))
+        });
         let Some(next) = builder.finish() else { return Ok(()) };
         let layout = match self.propose_layout(&layout, next).await {
             Err(TopologyError::Overtaken) => return Ok(()),
