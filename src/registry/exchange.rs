@@ -25,7 +25,7 @@ use crate::replication::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
     UndecidedRows, WritePurpose,
 };
-use crate::ring::{Layout, Partition};
+use crate::ring::{Layout, METADATA_VOTERS_MAX, Partition};
 use crate::store::{FamilyVersion, StoreError};
 use crate::types::NodeId;
 
@@ -122,6 +122,12 @@ fn established_voters(layout: &Layout) -> Vec<NodeId> {
     if before.is_empty() { voters.nodes } else { before }
 }
 
+/// Returns the `count` peers whose turn it is, in round-robin order.
+fn in_turn(peers: &[NodeId], turn: usize, count: usize) -> impl Iterator<Item = NodeId> + Send {
+    let first = turn.wrapping_mul(count) % peers.len().max(1);
+    peers.iter().copied().cycle().skip(first).take(count.min(peers.len()))
+}
+
 /// Builds the error for a peer that could not read its own replica.
 fn peer_read_error(peers: &dyn PeerView, peer: NodeId) -> RegistryError {
     let reason = format!("node {} cannot read its replica of the registry", peers.name_of(peer));
@@ -212,8 +218,10 @@ impl Registry {
         let (voting, others): (Vec<NodeId>, Vec<NodeId>) =
             peers.iter().copied().partition(|peer| voters.contains(peer));
         let turn = exchange_state.peer_index;
-        let chosen = [voting, others].map(|group| group.get(turn % group.len().max(1)).copied());
-        join_all(chosen.into_iter().flatten().map(|peer| self.compare_with(peer))).await;
+        // A wide erasure code adds voters, of which a majority must be reached in the same time.
+        let voters_per_turn = voters.len().div_ceil(METADATA_VOTERS_MAX);
+        let chosen = in_turn(&voting, turn, voters_per_turn).chain(in_turn(&others, turn, 1));
+        join_all(chosen.map(|peer| self.compare_with(peer))).await;
         exchange_state.pending =
             self.resolve_uncommitted(std::mem::take(&mut exchange_state.pending)).await;
         if peers.is_empty() && members.len() > 1 {
@@ -421,5 +429,26 @@ impl Registry {
             }
         }
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{METADATA_VOTERS_MAX, NodeId, in_turn};
+    use crate::consensus::majority;
+
+    #[test]
+    fn four_turns_reach_a_majority_of_any_number_of_voters() {
+        for count in 1..=33_u8 {
+            let voters: Vec<NodeId> = (0..count).map(|it| NodeId::from_bytes([it; 16])).collect();
+            let per_turn = voters.len().div_ceil(METADATA_VOTERS_MAX);
+
+            let reached: BTreeSet<NodeId> =
+                (5..9).flat_map(|turn| in_turn(&voters, turn, per_turn)).collect();
+
+            assert!(reached.len() >= majority(voters.len()), "{count} voters");
+        }
     }
 }

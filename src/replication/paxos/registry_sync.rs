@@ -31,8 +31,8 @@ use crate::types::NodeId;
 /// turn.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The time for which a synchronization with a metadata voter counts. A member needs up to four of
-/// the seven voters, and synchronizes with one of them in each interval.
+/// The time for which a synchronization with a metadata voter counts. A member needs a majority of
+/// the voters, and synchronizes with at least a seventh of them in each interval.
 pub(crate) const VOTER_SYNC_AGE_MAX: Duration = SYNC_INTERVAL.saturating_mul(5);
 
 /// Returns how long a member may still consider its registry current after it has missed a bucket
