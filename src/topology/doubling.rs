@@ -64,7 +64,9 @@ impl Topology {
         let refuse =
             |cause| TopologyError::Refused(format!("cannot double the partitions: {cause}"));
         let added = layout.course().staged.iter().map(MemberChange::node);
-        let mut nodes = layout.members().iter().map(|member| member.node).chain(added);
+        // A member that is out runs a release that can double, even if this node has never seen it.
+        let members = layout.members().iter().map(|member| member.node);
+        let mut nodes = members.filter(|node| !layout.course().is_out(*node)).chain(added);
         let peers = self.coordinator.peers();
         if let Some(node) = nodes.find(|node| peers.revision(*node) < SCALING_REVISION) {
             let name = self.name(node);

@@ -141,7 +141,8 @@ impl Situation<'_> {
             .map(|until| Duration::from_millis(until - self.now));
         let operator = match rebalance.goal.is_some() && !rebalance.automatic {
             true => Some(Hold::OperatorPlan),
-            false => (!rebalance.staged.is_empty()).then_some(Hold::StagedChanges),
+            false => (!rebalance.staged.is_empty() || rebalance.is_doubling_staged)
+                .then_some(Hold::StagedChanges),
         };
         maintenance
             .map(Hold::Maintenance)

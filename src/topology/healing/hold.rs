@@ -84,7 +84,9 @@ impl Hold {
     /// Returns a clause that explains why `action`, such as "marked out", has not happened.
     pub(super) fn explain(&self, action: &str, name: &dyn Fn(NodeId) -> String) -> String {
         let cause = match self {
-            Self::Waiting(left) => return format!("it will be {action} in {}", rounded_up(*left)),
+            Self::Waiting(left) => {
+                return format!("it will be {action} after another {}", rounded_up(*left));
+            }
             Self::AutomaticPlan => return format!("it will be {action} after the running plan"),
             Self::Disabled(key) => format!("{key} is 0s"),
             Self::OlderRelease(member) => format!("{member} has not been upgraded"),

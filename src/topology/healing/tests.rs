@@ -205,6 +205,7 @@ fn operators_take_precedence() {
         hold_with(&|it| it.staged.push(MemberChange::Remove(node(1)))),
         Some(Hold::StagedChanges)
     );
+    assert_eq!(hold_with(&|it| it.is_doubling_staged = true), Some(Hold::StagedChanges));
     assert_eq!(
         hold_with(&|it| it.healing.maintenance = maintenance(61_000)),
         Some(Hold::Maintenance(MINUTE))
