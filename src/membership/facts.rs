@@ -33,7 +33,10 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = SCALING_REVISION;
+pub const CURRENT_REVISION: u32 = IDENTITY_REVISION;
+/// The feature revision that introduced users, roles, sessions, rate limits, access logging,
+/// websites and appends.
+pub const IDENTITY_REVISION: u32 = 3;
 /// The feature revision that introduced self-healing, range splits, wider metadata and packs.
 pub const SCALING_REVISION: u32 = 2;
 
