@@ -43,6 +43,7 @@ impl SigningCredential for Credentials {
 /// A request signer for one credential. It does not sign request bodies.
 pub struct Signer {
     credentials: Credentials,
+    session_token: Option<String>,
     keys: KeyCache,
 }
 
@@ -50,7 +51,13 @@ impl Signer {
     /// Creates a signer for `credentials`.
     #[must_use]
     pub fn new(credentials: Credentials) -> Self {
-        Self { credentials, keys: KeyCache::default() }
+        Self { credentials, session_token: None, keys: KeyCache::default() }
+    }
+
+    /// Sets the session token of temporary credentials, which every signature then covers.
+    #[must_use]
+    pub fn with_session_token(self, session_token: Option<String>) -> Self {
+        Self { session_token, ..self }
     }
 
     /// Adds the date and a signature to `request`, which must specify its host. The signature
@@ -77,6 +84,10 @@ impl Signer {
         let (mut parts, body) = request.into_parts();
         parts.headers.insert("x-amz-content-sha256", HeaderValue::from_static(UNSIGNED));
         parts.headers.insert("x-amz-date", value(&date)?);
+        if let Some(token) = &self.session_token {
+            let token = HeaderValue::from_str(token).map_err(|_| AuthCode::InvalidToken)?;
+            parts.headers.insert("x-amz-security-token", token);
+        }
         let request_parts = RequestParts::parse(parts.clone(), |_| None)?;
         let names = request_parts.headers.keys().map(http::HeaderName::as_str);
         let mut signed: Vec<&str> = names.filter(|name| name.starts_with("x-amz-")).collect();
@@ -111,12 +122,16 @@ impl Signer {
         let scope = format!("{day}/{region}/s3/aws4_request");
         let mut credential = String::new();
         percent::encode_component(&mut credential, &format!("{access_key_id}/{scope}"));
-        let unsigned = format!(
+        let mut unsigned = format!(
             "{target}{}X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={date}\
              &X-Amz-Expires={}&X-Amz-SignedHeaders=host",
             if target.contains('?') { '&' } else { '?' },
             lifetime.as_secs()
         );
+        if let Some(token) = &self.session_token {
+            unsigned.push_str("&X-Amz-Security-Token=");
+            percent::encode_component(&mut unsigned, token);
+        }
         let request = Request::get(&unsigned).header(header::HOST, host).body(()).ok()?;
         let request_parts = RequestParts::parse(request.into_parts().0, |_| None).ok()?;
         let hash =
@@ -164,6 +179,20 @@ mod tests {
              SignedHeaders=host;x-amz-content-sha256;x-amz-date,\
              Signature=e0f44bd50080f70581e1805cb5c404460e28eb9b0d4c79ea4c694da9126edbdf"
         );
+    }
+
+    #[test]
+    fn signatures_cover_the_session_token() {
+        let signer = Signer::new(credentials()).with_session_token(Some("a+b=".to_owned()));
+        let request = Request::get("/bucket").header("host", "node").body(()).unwrap();
+
+        let signed = signer.sign(request, NOW).unwrap();
+        let url = signer.presign("node", "/bucket/key", NOW, std::time::Duration::from_secs(60));
+
+        assert_eq!(signed.headers()["x-amz-security-token"], "a+b=");
+        let authorization = signed.headers()["authorization"].to_str().unwrap();
+        assert!(authorization.contains(";x-amz-security-token,"), "{authorization}");
+        assert!(url.unwrap().contains("&X-Amz-Security-Token=a%2Bb%3D&X-Amz-Signature="));
     }
 
     #[test]

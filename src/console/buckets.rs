@@ -11,12 +11,12 @@ use axum::extract::{Path, State};
 use serde::Serialize;
 
 use crate::registry::settings::{OpenUploads, Quota, Right, Rights, StorageAmount, StorageClass};
-use crate::registry::{BucketRecord, Credential, Registry, Versioning};
+use crate::registry::{BucketRecord, OwnerId, Registry, Versioning};
 use crate::replication::Level;
 
 use super::error::ConsoleError;
 use super::frontend::ConsoleState;
-use super::sessions::Principal;
+use super::sessions::{Principal, SessionKey};
 
 /// A bucket as presented to a session.
 #[derive(Serialize)]
@@ -45,20 +45,21 @@ pub(super) struct BucketView {
     rights: Vec<Right>,
 }
 
-fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
+fn rights(bucket: &BucketRecord, account: &OwnerId) -> Vec<Right> {
     let all_rights = Rights::all().list().into_iter();
-    all_rights.filter(|right| bucket.lets(&credential.owner, *right)).collect()
+    all_rights.filter(|right| bucket.lets(account, *right)).collect()
 }
 
 /// Returns the credential that an operator's requests use for `bucket`: the bucket owner's
 /// credential, or otherwise the credential with the most permissions. This does not escalate
 /// privileges, because an operator can create a credential with full access.
-fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc<Credential>> {
-    registry.credential_of(&bucket.owner).or_else(|| {
+fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc<SessionKey>> {
+    let credential = registry.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();
         let credentials = grantees.filter_map(|(owner, _)| registry.credential_of(owner));
-        credentials.max_by_key(|credential| rights(bucket, credential).len())
-    })
+        credentials.max_by_key(|credential| rights(bucket, &credential.owner).len())
+    })?;
+    Some(Arc::new(SessionKey::from(&*credential)))
 }
 
 impl ConsoleState {
@@ -67,8 +68,8 @@ impl ConsoleState {
         &self,
         principal: &Principal,
         bucket: &str,
-    ) -> Result<Arc<Credential>, ConsoleError> {
-        if let Principal::Owner(credential) = principal {
+    ) -> Result<Arc<SessionKey>, ConsoleError> {
+        if let Principal::Key(credential) = principal {
             return Ok(Arc::clone(credential));
         }
         self.check_ready()?;
@@ -83,8 +84,10 @@ impl ConsoleState {
     fn view(&self, principal: &Principal, bucket: &BucketRecord) -> Option<BucketView> {
         let credential = match principal {
             Principal::Operator => operator_credential(self.config.catalog.directory(), bucket),
-            Principal::Owner(credential) if rights(bucket, credential).is_empty() => return None,
-            Principal::Owner(credential) => Some(Arc::clone(credential)),
+            Principal::Key(credential) if rights(bucket, &credential.account).is_empty() => {
+                return None;
+            }
+            Principal::Key(credential) => Some(Arc::clone(credential)),
         };
         Some(BucketView {
             name: bucket.name.to_string(),
@@ -104,7 +107,9 @@ impl ConsoleState {
             holds: None,
             open_uploads: None,
             used_as: credential.as_ref().map(|credential| credential.name.clone()),
-            rights: credential.map(|credential| rights(bucket, &credential)).unwrap_or_default(),
+            rights: credential
+                .map(|credential| rights(bucket, &credential.account))
+                .unwrap_or_default(),
         })
     }
 }

@@ -18,7 +18,7 @@ use crate::env::{Clock, Entropy};
 
 use super::error::ConsoleError;
 use super::proxy::Api;
-use super::sessions::{Principal, SecretHash, Sessions};
+use super::sessions::{Principal, SecretHash, SessionKey, Sessions};
 use super::{assets, buckets, links, proxy};
 
 /// Base path of the application.
@@ -138,10 +138,10 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
         let token = token(&parts.headers).ok_or(ConsoleError::NoSession)?;
         let principal = state.sessions.principal(token, state.config.clock.monotonic());
         let principal = principal.ok_or(ConsoleError::NoSession)?;
-        if let Self::Owner(credential) = &principal {
+        if let Self::Key(credential) = &principal {
             state.check_ready()?;
             let current = state.config.catalog.directory().credential(&credential.access_key_id);
-            if current.as_ref() != Some(credential) {
+            if current.is_none_or(|it| SessionKey::from(&*it) != **credential) {
                 state.sessions.remove(token);
                 return Err(ConsoleError::NoSession);
             }
@@ -192,7 +192,8 @@ impl ConsoleState {
                 let stored = self.config.catalog.directory().credential(access_key_id);
                 let verified =
                     stored.filter(|it| secrets_match(secret_access_key, &it.secret_access_key));
-                verified.map(Principal::Owner).ok_or(ConsoleError::WrongCredential)
+                let key = verified.ok_or(ConsoleError::WrongCredential)?;
+                Ok(Principal::Key(Arc::new(SessionKey::from(&*key))))
             }
         }
     }
@@ -200,7 +201,7 @@ impl ConsoleState {
     fn session_info(&self, principal: &Principal) -> SessionInfo {
         let name = match principal {
             Principal::Operator => None,
-            Principal::Owner(credential) => Some(credential.name.clone()),
+            Principal::Key(credential) => Some(credential.name.clone()),
         };
         let (region, s3_ports) = (self.config.region.clone(), self.config.s3_ports);
         SessionInfo { session: None, is_operator: name.is_none(), name, region, s3_ports }

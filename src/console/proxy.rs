@@ -11,11 +11,10 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 
 use crate::auth::{Credentials, Signer, percent};
-use crate::registry::Credential;
 
 use super::error::ConsoleError;
 use super::frontend::ConsoleState;
-use super::sessions::Principal;
+use super::sessions::{Principal, SessionKey};
 
 /// Host header of proxied requests. The S3 API could read the browser's host as a virtual-hosted
 /// bucket name, but it never reads this host that way.
@@ -66,12 +65,13 @@ impl Api {
 }
 
 impl ConsoleState {
-    pub(super) fn signer(&self, credential: &Credential) -> Signer {
+    pub(super) fn signer(&self, credential: &SessionKey) -> Signer {
         Signer::new(Credentials {
             access_key_id: credential.access_key_id.clone(),
             secret_access_key: credential.secret_access_key.clone(),
             region: self.config.region.clone(),
         })
+        .with_session_token(credential.session_token.clone())
     }
 }
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 
 use crate::env::{Entropy, Monotonic};
-use crate::registry::Credential;
+use crate::registry::{Credential, OwnerId};
 
 /// Time without requests after which a session expires.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -25,8 +25,46 @@ const SESSIONS_MAX: usize = 4_096;
 pub(super) enum Principal {
     /// A user who signed in with the admin token.
     Operator,
-    /// A user who signed in with this credential.
-    Owner(Arc<Credential>),
+    /// A user whose requests are signed with this key.
+    Key(Arc<SessionKey>),
+}
+
+impl Principal {
+    /// Returns whether both identities count toward the same limit of sessions.
+    fn shares_limit_with(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Operator, Self::Operator) => true,
+            (Self::Key(one), Self::Key(other)) => {
+                one.account == other.account && one.name == other.name
+            }
+            _ => false,
+        }
+    }
+}
+
+/// The access key or temporary credentials that sign the S3 requests of a session.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct SessionKey {
+    pub(super) access_key_id: String,
+    pub(super) secret_access_key: String,
+    /// The STS session token, if the credentials are temporary.
+    pub(super) session_token: Option<String>,
+    /// The account in which the key acts.
+    pub(super) account: OwnerId,
+    /// The name that the console displays for the key's holder.
+    pub(super) name: String,
+}
+
+impl From<&Credential> for SessionKey {
+    fn from(credential: &Credential) -> Self {
+        Self {
+            access_key_id: credential.access_key_id.clone(),
+            secret_access_key: credential.secret_access_key.clone(),
+            session_token: None,
+            account: credential.owner.clone(),
+            name: credential.name.clone(),
+        }
+    }
 }
 
 /// SHA-256 hash of a secret. Comparing hashes instead of secrets avoids timing side channels.
@@ -73,7 +111,9 @@ impl Sessions {
     ) -> Option<String> {
         let mut sessions = self.0.lock();
         sessions.retain(|_, session| !session.is_expired(now));
-        let own = || sessions.iter().filter(|(_, session)| session.principal == principal);
+        let own = || {
+            sessions.iter().filter(|(_, session)| session.principal.shares_limit_with(&principal))
+        };
         if own().count() >= SESSIONS_PER_PRINCIPAL_MAX {
             let least_recent =
                 own().min_by_key(|(_, session)| session.last_used).map(|(name, _)| *name)?;
@@ -107,20 +147,21 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        AGE_MAX, IDLE_TIMEOUT, Principal, SESSIONS_MAX, SESSIONS_PER_PRINCIPAL_MAX, Sessions,
+        AGE_MAX, IDLE_TIMEOUT, Principal, SESSIONS_MAX, SESSIONS_PER_PRINCIPAL_MAX, SessionKey,
+        Sessions,
     };
-    use crate::env::{Monotonic, OsEntropy, UnixMillis};
-    use crate::registry::{Credential, OwnerId};
+    use crate::env::{Monotonic, OsEntropy};
+    use crate::registry::OwnerId;
 
     const START: Monotonic = Monotonic(Duration::ZERO);
 
     fn owner(number: usize) -> Principal {
-        Principal::Owner(Arc::new(Credential {
+        Principal::Key(Arc::new(SessionKey {
             access_key_id: format!("QK{number}"),
             secret_access_key: "a secret".to_owned(),
-            owner: OwnerId(number.to_string()),
+            session_token: None,
+            account: OwnerId(number.to_string()),
             name: String::new(),
-            created: UnixMillis(0),
         }))
     }
 
