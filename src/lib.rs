@@ -49,6 +49,7 @@ pub mod topology;
 
 pub mod admin;
 pub mod console;
+mod iam;
 pub mod kv;
 pub mod s3;
 

@@ -33,6 +33,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("object_health", 8),
     ("kv", 8),
     ("s3", 8),
+    ("iam", 8),
     ("admin", 8),
     ("console", 8),
     ("node", 9),

@@ -31,6 +31,7 @@ mod reencoding;
 mod rejoin;
 mod reserve;
 mod rpc_dispatcher;
+mod s3_port;
 mod secrets;
 mod serve;
 mod sizes;

@@ -21,6 +21,7 @@ use crate::catalog::{CatalogLimits, GcSettings};
 use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
+use crate::iam::{IamConfig, IamFrontend};
 use crate::kv::{KvConfig, KvFrontend};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
@@ -46,6 +47,7 @@ use super::peer_readiness::PeerReadiness;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
+use super::s3_port::S3Port;
 use super::secrets::Secrets;
 use super::sizes;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
@@ -503,10 +505,16 @@ async fn open_client_ports(
             bodies_max: max_concurrent_bodies(config),
         },
     );
-    let s3 = proxies.unveil(move |request| {
-        let frontend = frontend.clone();
-        async move { frontend.handle(request).await }
-    });
+    let iam = IamFrontend::new(
+        node.catalog.clone(),
+        IamConfig {
+            root_domains: config.s3.root_domains.clone(),
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(entropy),
+        },
+    );
+    let port = S3Port { s3: frontend, iam };
+    let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
         listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;

@@ -21,6 +21,7 @@ const PREFIX: &str = "quorate_";
 const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("S3 API", &["s3_", "quota_", "lww_"]),
     ("Key-value API", &["kv_"]),
+    ("IAM and STS APIs", &["iam_"]),
     ("HTTP listeners", &["http_"]),
     ("Node and background workers", &["started_", "memory_", "worker_"]),
     (

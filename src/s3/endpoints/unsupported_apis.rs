@@ -1,5 +1,5 @@
 //! Error responses for APIs that other stores offer alongside S3: MinIO administration and
-//! notifications, and AWS STS and IAM. Each response names the Quorate alternative, in a format
+//! notifications. Each response names the Quorate alternative, in a format
 //! that the client displays to its user. The responses are sent before authentication and are the
 //! same for every caller.
 
@@ -8,19 +8,15 @@ use http::{Method, StatusCode};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply, RequestIds};
 use crate::s3::request::Request;
-use crate::s3::xml::DECLARATION;
 
 const MINIO_ADMIN_MESSAGE: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate \
     key create NAME' to create keys, 'quorate key grant' to share buckets, and 'quorate status' \
     to inspect the cluster. Data commands such as 'mc ls', 'mc cp' and 'mc mirror' are \
     supported.";
-const STS_MESSAGE: &str = "STS and IAM are not supported. Create a key for each application \
-    with 'quorate key create NAME', and share buckets with 'quorate key grant' or bucket \
-    policies.";
 const NOTIFICATIONS_MESSAGE: &str = "Bucket notifications are not supported. List the bucket periodically \
     instead, for example with 'mc mirror'.";
 
-/// Returns the error response if `request` is for the MinIO admin API, STS or IAM.
+/// Returns the error response if `request` is for the MinIO admin API.
 pub(crate) fn respond(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
@@ -31,12 +27,6 @@ pub(crate) fn respond(
     }
     if request.path.starts_with("/minio/admin/") && !is_bucket("minio") {
         return Some(minio_error(MINIO_ADMIN_MESSAGE, ids));
-    }
-    let form = "application/x-www-form-urlencoded";
-    let is_form = request.header("content-type").is_some_and(|kind| kind.starts_with(form));
-    let is_action = is_form || request.query.has("Action");
-    if request.method == Method::POST && request.bucket.is_none() && is_action {
-        return Some(query_protocol_error(STS_MESSAGE, ids));
     }
     None
 }
@@ -66,19 +56,6 @@ fn minio_error(message: &str, ids: &RequestIds) -> Reply {
     reply
 }
 
-/// Builds an error in the format of the AWS query protocol, which STS and IAM use.
-fn query_protocol_error(message: &str, ids: &RequestIds) -> Reply {
-    // No escaping is needed, because none of this text comes from the client.
-    let text = format!(
-        "{DECLARATION}<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><Error>\
-         <Type>Sender</Type><Code>{}</Code><Message>{message}</Message></Error>\
-         <RequestId>{}</RequestId></ErrorResponse>",
-        Code::NotImplemented.text(),
-        ids.request
-    );
-    reply::xml_text(StatusCode::NOT_IMPLEMENTED, text)
-}
-
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
@@ -104,19 +81,10 @@ mod tests {
 
     #[tokio::test]
     async fn unsupported_apis_name_an_alternative() {
-        let form = "application/x-www-form-urlencoded; charset=utf-8";
-
         let admin = response_body("GET /minio/admin/v3/info", "", "").await.unwrap();
-        let sts = response_body("POST /", form, "").await.unwrap();
-        let queried = response_body("POST /?Action=AssumeRoleWithWebIdentity", "", "").await;
 
         let admin: serde_json::Value = serde_json::from_str(&admin).unwrap();
         assert!(admin["Message"].as_str().unwrap().contains("quorate key create"), "{admin}");
-        assert!(
-            sts.contains("<ErrorResponse xmlns=") && sts.contains("quorate key create"),
-            "{sts}"
-        );
-        assert_eq!(queried.as_deref(), Some(sts.as_str()));
     }
 
     #[tokio::test]

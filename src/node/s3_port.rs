@@ -1,0 +1,29 @@
+//! The router of the S3 port, which passes each request to the frontend of its protocol.
+//!
+//! The router looks only at the request line and the headers. Each frontend authenticates its own
+//! requests, and a request that no other frontend recognizes is an S3 request.
+
+use axum::body::Body;
+use http::{Request, Response};
+
+use crate::iam::IamFrontend;
+use crate::s3::S3Frontend;
+
+/// The frontends that share the S3 port. Clones are cheap and share their state.
+#[derive(Clone)]
+pub(super) struct S3Port {
+    /// The S3 API.
+    pub(super) s3: S3Frontend,
+    /// The IAM and STS query APIs.
+    pub(super) iam: IamFrontend,
+}
+
+impl S3Port {
+    /// Handles one request with the frontend that recognizes it.
+    pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
+        if self.iam.recognizes(&request) {
+            return self.iam.handle(request).await;
+        }
+        self.s3.handle(request).await
+    }
+}
