@@ -24,6 +24,16 @@ pub(super) struct SigningArgs {
         value_name = "SECRET"
     )]
     secret_access_key: String,
+    /// Session token to send with temporary credentials
+    #[arg(
+        long,
+        env = "AWS_SESSION_TOKEN",
+        hide_env_values = true,
+        value_parser = value_parsers::text,
+        allow_hyphen_values = true,
+        value_name = "TOKEN"
+    )]
+    session_token: Option<String>,
     /// Region to use in request signatures
     #[arg(long, env = "AWS_DEFAULT_REGION", value_parser = value_parsers::text, default_value = "us-east-1")]
     pub(super) region: String,
@@ -38,11 +48,13 @@ pub(super) struct SigningArgs {
 impl SigningArgs {
     /// Returns an authorization that signs requests with these credentials.
     pub(super) fn authorization(&self) -> Authorization {
-        Authorization::Signature(Signer::new(Credentials {
+        let signer = Signer::new(Credentials {
             access_key_id: self.access_key_id.clone(),
             secret_access_key: self.secret_access_key.clone(),
             region: self.region.clone(),
-        }))
+        });
+        let session_token = self.session_token.clone().filter(|token| !token.is_empty());
+        Authorization::Signature(signer.with_session_token(session_token))
     }
 
     /// Returns the TLS trust policy that the flags select.
