@@ -42,6 +42,9 @@ impl Registry {
         if change.is_unknown_to_old_releases() {
             self.require_setting_support()?;
         }
+        if let SettingsChange::RateLimits(limits) = &change {
+            self.check_rate_limits(*limits)?;
+        }
         if let Some(feature) = change.needs_upgraded_members() {
             self.require_upgraded_members(feature)?;
         }

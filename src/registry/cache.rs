@@ -24,7 +24,7 @@ use super::root::ROOT_OWNER_ID;
 use super::rows::{BucketRow, BucketState, CredentialRow};
 use super::secret_box::SecretBox;
 use super::secret_rotation::ROTATION_MARKER_ID;
-use super::settings::Quota;
+use super::settings::{Quota, RateLimits};
 use super::shards::bucket_of;
 
 /// Stored row of a bucket, with the record derived from it.
@@ -269,6 +269,14 @@ impl RegistryCache {
         applies.then(|| (row.name.clone(), row.quota))
     }
 
+    /// Returns the rate limits on the credential that represents `owner`.
+    pub(super) fn rate_limits_of(&self, owner: &OwnerId) -> RateLimits {
+        let tables = self.tables.read();
+        let entry = tables.owners.get(owner).and_then(|id| tables.credentials.get(id));
+        let current = entry.filter(|(row, _)| !row.deleted && row.owner == *owner);
+        current.map(|(row, _)| row.rate_limits).unwrap_or_default()
+    }
+
     pub(super) fn credential_row(&self, access_key_id: &str) -> Option<CredentialRow> {
         self.tables.read().credentials.get(access_key_id).map(|(row, _)| row.clone())
     }
@@ -428,7 +436,7 @@ impl Guard for RegistryCache {
 mod tests {
     use bytes::Bytes;
 
-    use super::{CredentialRow, OwnerId, Quota, RegistryCache, SecretBox};
+    use super::{CredentialRow, OwnerId, Quota, RateLimits, RegistryCache, SecretBox};
     use crate::codec::encode_format;
     use crate::env::{OsEntropy, UnixMillis};
     use crate::replication::{TableId, Version};
@@ -446,6 +454,7 @@ mod tests {
             created: UnixMillis(1),
             deleted: false,
             quota: Quota::default(),
+            rate_limits: RateLimits::default(),
         };
         let deleted = CredentialRow { deleted: true, ..first.clone() };
         let recreated = CredentialRow { owner: next.clone(), ..first.clone() };
@@ -471,6 +480,7 @@ mod tests {
             created: UnixMillis(1),
             deleted: false,
             quota: Quota::default(),
+            rate_limits: RateLimits::default(),
         };
         let apply = |row: &CredentialRow| {
             cache.apply(TableId::Credentials, &Bytes::from(encode_format(row).unwrap()));

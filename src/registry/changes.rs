@@ -22,7 +22,7 @@ use super::lock_rule::LockRule;
 use super::records::{BucketName, MAX_REPLICATION_FACTOR, Versioning};
 use super::secret_rotation::SecretState;
 use super::service::Registry;
-use super::settings::{Quota, SettingsChange};
+use super::settings::{Quota, RateLimitsChange, SettingsChange};
 
 /// RPC service for registry requests. The object catalog uses the same service for its requests.
 pub const REGISTRY_SERVICE: ServiceId = ServiceId(5);
@@ -73,6 +73,10 @@ pub(super) enum RegistryRequest {
         access_key_id: String,
         quota: Quota,
     },
+    ChangeRateLimits {
+        access_key_id: String,
+        change: RateLimitsChange,
+    },
     /// Replaces the secret of an existing credential.
     SetSecret {
         access_key_id: String,
@@ -120,6 +124,7 @@ impl RegistryRequest {
             | (
                 Self::DeleteCredential { access_key_id }
                 | Self::SetQuota { access_key_id, .. }
+                | Self::ChangeRateLimits { access_key_id, .. }
                 | Self::SetSecret { access_key_id, .. },
                 _,
             ) => Some((TableId::Credentials, access_key_id.clone())),
@@ -303,6 +308,9 @@ impl Registry {
             }
             RegistryRequest::SetQuota { access_key_id, quota } => {
                 self.apply_quota(&access_key_id, quota).await?;
+            }
+            RegistryRequest::ChangeRateLimits { access_key_id, change } => {
+                self.apply_rate_limits(&access_key_id, change).await?;
             }
             RegistryRequest::SetSecret { access_key_id, secret } => {
                 self.apply_secret(&access_key_id, &secret).await?;

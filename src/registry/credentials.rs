@@ -13,7 +13,7 @@ use super::replicated_tables::{FullyReplicated, Propagation};
 use super::root::ROOT_OWNER_ID;
 use super::rows::CredentialRow;
 use super::service::Registry;
-use super::settings::Quota;
+use super::settings::{Quota, RateLimits};
 
 /// Minimum length of a user-supplied access key ID.
 const MIN_ACCESS_KEY_ID_LEN: usize = 3;
@@ -94,6 +94,7 @@ impl Registry {
             created: context.clock.wall(),
             deleted: false,
             quota: Quota::default(),
+            rate_limits: RateLimits::default(),
         })
     }
 

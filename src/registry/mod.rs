@@ -24,6 +24,7 @@ mod levels;
 mod lock_rule;
 mod losses;
 mod named_keys;
+mod rate_limits;
 mod records;
 mod replicated_tables;
 mod root;

@@ -95,8 +95,8 @@ impl Registry {
         let previous = self.cache.credential_row(&access_key_id);
         let new = self.new_credential(&access_key_id, &secret)?;
         let row = match previous.clone().filter(|existing| !existing.deleted) {
-            Some(CredentialRow { owner, name, quota, .. }) => {
-                CredentialRow { owner, name, quota, ..new }
+            Some(CredentialRow { owner, name, quota, rate_limits, .. }) => {
+                CredentialRow { owner, name, quota, rate_limits, ..new }
             }
             None => {
                 let (owner, name) = (OwnerId(ROOT_OWNER_ID.to_owned()), "root".to_owned());

@@ -13,7 +13,7 @@ use crate::types::BucketId;
 use super::lock_rule::LockRule;
 use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
 use super::replicated_tables::FullyReplicated;
-use super::settings::{BucketSettings, Quota};
+use super::settings::{BucketSettings, Quota, RateLimits};
 
 /// Lifecycle state of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,6 +181,9 @@ pub(super) struct CredentialRow {
     /// Combined quota for all buckets of the credential's owner.
     #[serde(default, skip_serializing_if = "Quota::is_none")]
     pub(super) quota: Quota,
+    /// Rate limits of the credential's owner.
+    #[serde(default, skip_serializing_if = "RateLimits::is_none")]
+    pub(super) rate_limits: RateLimits,
 }
 
 impl Format for CredentialRow {
@@ -216,7 +219,8 @@ impl FullyReplicated for CredentialRow {
     fn to_tombstone(&self) -> Self {
         // The secret is erased, so that neither it nor any key wrapped with it can be decrypted
         // again.
-        Self { deleted: true, sealed_secret: Vec::new(), quota: Quota::default(), ..self.clone() }
+        let (quota, rate_limits) = (Quota::default(), RateLimits::default());
+        Self { deleted: true, sealed_secret: Vec::new(), quota, rate_limits, ..self.clone() }
     }
 }
 
@@ -224,7 +228,7 @@ impl FullyReplicated for CredentialRow {
 mod tests {
     use std::sync::Arc;
 
-    use super::{BucketRow, BucketState, CredentialRow, Quota};
+    use super::{BucketRow, BucketState, CredentialRow, Quota, RateLimits};
     use crate::causality::{Actor, HybridTime, Stamp};
     use crate::codec::encode_format;
     use crate::env::UnixMillis;
@@ -269,6 +273,7 @@ mod tests {
             created: UnixMillis(5),
             deleted: false,
             quota: Quota::default(),
+            rate_limits: RateLimits::default(),
         };
 
         let [bucket, credential] =

@@ -16,6 +16,7 @@ mod grants;
 pub mod lifecycle;
 pub mod policy;
 mod quota;
+mod rate_limits;
 mod tags;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
+pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
 pub use tags::{InvalidTag, Tags};
 
 #[doc(hidden)]
@@ -84,6 +86,9 @@ pub struct BucketSettings {
     /// Limits on the bucket's size and object count.
     #[serde(skip_serializing_if = "is_default")]
     pub quota: Quota,
+    /// Limits on the bucket's requests and bytes per second.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rate_limits: RateLimits,
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
@@ -167,6 +172,8 @@ pub enum SettingsChange {
     Encryption(Option<DefaultEncryption>),
     /// Replaces the quota.
     Quota(Quota),
+    /// Changes some of the rate limits.
+    RateLimits(RateLimitsChange),
     /// Grants permissions to an account.
     Grant(OwnerId, Rights),
     /// Revokes permissions from an account.
@@ -233,6 +240,7 @@ impl BucketSettings {
             SettingsChange::Encryption(encryption) => new.encryption = encryption,
             SettingsChange::Code(code) => drop(new.codes.insert(code)),
             SettingsChange::Quota(quota) => new.quota = quota,
+            SettingsChange::RateLimits(change) => new.rate_limits = new.rate_limits.changed(change),
             SettingsChange::Grant(to, granted) => {
                 let rights = new.grants.entry(to).or_default();
                 *rights = rights.with(granted);
