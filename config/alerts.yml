@@ -120,7 +120,7 @@ groups:
       - alert: QuorateRequestsFail
         expr: >-
           sum without (instance, operation, status) (rate(quorate_s3_requests_total{status="5xx"}[5m]))
-          / sum without (instance, operation, status) (rate(quorate_s3_requests_total[5m])) > 0.01
+          / sum without (instance, operation, status) (rate(quorate_s3_requests_total{status!="throttled"}[5m])) > 0.01
         for: 5m
         labels:
           severity: critical
@@ -129,7 +129,7 @@ groups:
       - alert: QuorateKvRequestsFail
         expr: >-
           sum without (instance, operation, status) (rate(quorate_kv_requests_total{status="5xx"}[5m]))
-          / sum without (instance, operation, status) (rate(quorate_kv_requests_total[5m])) > 0.01
+          / sum without (instance, operation, status) (rate(quorate_kv_requests_total{status!="throttled"}[5m])) > 0.01
         for: 5m
         labels:
           severity: critical
@@ -141,6 +141,11 @@ groups:
         for: 5m
         annotations:
           summary: "The '{{ $labels.listener }}' listener rejects {{ $value }} requests per second. Raise limits.requests or add nodes."
+      - alert: QuorateTenantThrottled
+        expr: sum without (instance) (rate(quorate_rate_limit_rejections_total[5m])) > 1
+        for: 15m
+        annotations:
+          summary: "A rate limit ({{ $labels.scope }}, {{ $labels.limit }}) rejects {{ $value }} requests per second. Search the logs for 'tenant reached a rate limit' to identify the tenant."
       - alert: QuorateVaultFault
         expr: quorate_vault_fault > 0
         for: 1m

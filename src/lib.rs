@@ -45,6 +45,7 @@ pub mod blob;
 pub mod registry;
 
 pub mod catalog;
+mod rate_limit;
 pub mod topology;
 
 pub mod admin;

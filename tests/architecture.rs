@@ -29,6 +29,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("blob", 6),
     ("registry", 6),
     ("catalog", 7),
+    ("rate_limit", 7),
     ("topology", 7),
     ("object_health", 8),
     ("kv", 8),

@@ -63,7 +63,7 @@ kinds! {
     Undecryptable "undecryptable" 500 "The key has a value that cannot be decrypted.";
     NotImplemented "not_implemented" 501 "The request uses an unsupported feature.";
     Unavailable "unavailable" 503 "Too few replicas responded.";
-    SlowDown "slow_down" 503 "Too many requests are in progress.";
+    SlowDown "slow_down" 503 "Too many requests are in progress, or a rate limit was exceeded.";
     InsufficientStorage "insufficient_storage" 507 "The replicas' disks are full.";
 }
 
@@ -82,12 +82,21 @@ pub(crate) struct KvError {
     pub(crate) context: Option<String>,
     /// The readable values of a key that also has undecryptable ones.
     pub(crate) readable: Vec<KvValueRead>,
+    /// The name of the rate limit that rejected the request, if any.
+    pub(crate) rate_limit: Option<Box<str>>,
 }
 
 impl KvError {
     /// Creates an error without an outcome, context or values.
     pub(crate) fn new(kind: Kind, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { kind, message: message.into(), outcome: None, context: None, readable: Vec::new() }
+        Self {
+            kind,
+            message: message.into(),
+            outcome: None,
+            context: None,
+            readable: Vec::new(),
+            rate_limit: None,
+        }
     }
 
     /// Creates the error for a read of a key that has a permanently undecryptable value.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Method, Response, StatusCode};
+use http::{Method, Response};
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
 use tracing::Instrument as _;
@@ -14,7 +14,8 @@ use tracing::Instrument as _;
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
 use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
-use crate::http::Caller;
+use crate::http::{Caller, Limits};
+use crate::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
 use crate::registry::settings::Right;
 use crate::registry::{BucketRecord, Credential, Registry};
 use crate::replication::Outcome;
@@ -22,6 +23,7 @@ use crate::replication::Outcome;
 use super::admission::Admission;
 use super::auth::authenticate;
 use super::error::{Kind, KvError};
+use super::rate_limits::{pace_response, pace_write, request_kind};
 use super::response::{self, KvResponse};
 use super::route::{Operation, Route, route};
 use super::value::Target;
@@ -48,6 +50,7 @@ pub struct KvConfig {
 #[derive(Clone)]
 pub struct KvFrontend {
     shared: Arc<FrontendState>,
+    limiter: RateLimiter,
 }
 
 struct FrontendState {
@@ -75,9 +78,19 @@ impl KvFrontend {
         let KvConfig { region, root_domains, clock, entropy } = config;
         let authenticator = Authenticator::new(region.as_deref());
         let admission = Admission::new(catalog.bodies_max());
+        let (registry, requests_max) =
+            (catalog.directory().clone(), Limits::default().requests_max);
+        let limiter = RateLimiter::new(registry, clock.clone(), requests_max, catalog.bodies_max());
         let shared =
             FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Arc::new(shared), limiter }
+    }
+
+    /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum
+    /// of both APIs.
+    #[must_use]
+    pub(crate) fn with_rate_limiter(self, limiter: RateLimiter) -> Self {
+        Self { limiter, ..self }
     }
 
     /// Handles one request, and converts any error into an error response. The body is polled only
@@ -105,8 +118,8 @@ impl KvFrontend {
         // Without this header, caches may store the response, and browsers store a 300 response
         // indefinitely.
         response::set_header(&mut reply, "cache-control", "no-store");
-        record_metrics(name, reply.status(), self.shared.clock.monotonic().since(started));
-        reply
+        record_metrics(name, &reply, self.shared.clock.monotonic().since(started));
+        self.limiter.delay_rejection(reply)
     }
 
     async fn serve(
@@ -163,7 +176,11 @@ impl KvFrontend {
         request::check(route.operation, &request_parts)?;
         let right = route.operation.right();
         let bucket =
-            authorize_bucket(shared.catalog.directory(), &credential, &route.bucket, right)?;
+            authorize_bucket(shared.catalog.directory(), &credential, &route.bucket, right);
+        // The account also pays for a denied request, but the bucket does not.
+        let tenants = Tenants::new(Some(&credential.owner), bucket.as_deref().ok());
+        self.limiter.admit(tenants, request_kind(route.operation))?;
+        let bucket = bucket?;
         Ok(AuthorizedRequest { route, request_parts, bucket, credential, payload })
     }
 
@@ -171,23 +188,37 @@ impl KvFrontend {
         let AuthorizedRequest { route, request_parts, bucket, credential, payload } = request;
         let catalog = &self.shared.catalog;
         let level = request::level(&request_parts, &bucket)?;
+        let (limiter, tenants) =
+            (&self.limiter, Tenants::new(Some(&credential.owner), Some(&*bucket)));
         if route.operation == Operation::Scan {
-            return scan::scan((catalog, &bucket), &request_parts, level).await;
+            let page = scan::scan((catalog, &bucket), &request_parts, level).await?;
+            return pace_response(limiter, tenants, page);
         }
         let key = request::key(&route.key)?;
         let base = request::base(&request_parts, &bucket, &key)?;
         let target = Target { catalog, bucket: &bucket, key, level };
         match route.operation {
             Operation::Put => {
+                // A value of known length waits before it is read, so it holds no memory meanwhile.
+                let length = http_body::Body::size_hint(&body).exact();
+                if let Some(length) = length.filter(|length| *length <= KV_VALUE_MAX.0) {
+                    pace_write(limiter, tenants, length, Footprint::Request).await?;
+                }
                 let _permit = self.shared.admission.admit_value(&credential.owner)?;
                 let value = self.body(&request_parts, body, &payload).await?;
+                if length.is_none() {
+                    pace_write(limiter, tenants, value.len() as u64, Footprint::Buffer).await?;
+                }
                 // Take the permit only after the body has arrived, so that a slow sender cannot
                 // block object uploads.
                 let _permit = catalog.kv().reserve_body()?;
                 value::put(&target, base, value).await
             }
             Operation::Delete => value::delete(&target, base).await,
-            _ => value::get(&target, &request_parts.headers).await,
+            Operation::Head => value::get(&target, &request_parts.headers).await,
+            _ => {
+                pace_response(limiter, tenants, value::get(&target, &request_parts.headers).await?)
+            }
         }
     }
 
@@ -271,11 +302,13 @@ fn without_body(reply: KvResponse) -> KvResponse {
     reply
 }
 
-fn record_metrics(operation: &'static str, status: StatusCode, time: Duration) {
+fn record_metrics(operation: &'static str, reply: &KvResponse, time: Duration) {
+    let status = reply.status();
     let class = match status.as_u16() / 100 {
         2 => "2xx",
         3 => "3xx",
         4 => "4xx",
+        _ if is_throttled(reply) => "throttled",
         _ => "5xx",
     };
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();

@@ -11,7 +11,8 @@ pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     counters(
         "quorate_kv_requests_total",
         "Key-value API requests, by operation and HTTP status class. The operation is `refused` \
-         for requests that fail routing, authentication, validation or authorization.",
+         for requests that fail routing, authentication, validation or authorization. The \
+         class is `throttled` if a rate limit rejected the request.",
         &["operation", "status"],
     )
 });

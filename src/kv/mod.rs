@@ -19,6 +19,7 @@ mod error;
 mod frontend;
 mod metrics;
 mod openapi;
+mod rate_limits;
 mod request;
 mod response;
 mod route;

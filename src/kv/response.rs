@@ -7,6 +7,7 @@ use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use serde::Serialize;
 
 use crate::causality::{Dot, Stamp};
+use crate::rate_limit::RATE_LIMIT_HEADER;
 use crate::replication::{Outcome, ServiceLevel};
 
 use super::error::{Kind, KvError};
@@ -108,6 +109,9 @@ pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> KvRes
     };
     if let Some(outcome) = error.outcome {
         set_header(&mut reply, "x-quorate-outcome", outcome.name());
+    }
+    if let Some(limit) = &error.rate_limit {
+        set_header(&mut reply, RATE_LIMIT_HEADER, limit);
     }
     if let Some(context) = &error.context {
         set_header(&mut reply, CONTEXT, context);

@@ -505,6 +505,7 @@ async fn open_client_ports(
             bodies_max: max_concurrent_bodies(config),
         },
     );
+    let rate_limiter = frontend.rate_limiter();
     let iam = IamFrontend::new(
         node.catalog.clone(),
         IamConfig {
@@ -527,7 +528,8 @@ async fn open_client_ports(
             clock,
             entropy: Arc::clone(entropy),
         },
-    );
+    )
+    .with_rate_limiter(rate_limiter);
     let kv = proxies.unveil(move |request| {
         let frontend = frontend.clone();
         async move { frontend.handle(request).await }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::auth::Authenticator;
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
+use crate::rate_limit::RateLimiter;
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::Level;
 
@@ -40,6 +41,8 @@ pub(crate) struct FrontendState {
     pub(crate) entropy: Arc<dyn Entropy>,
     /// The per-caller limits of this node.
     pub(crate) admission: Admission,
+    /// The rate limits of accounts and buckets.
+    pub(crate) limiter: RateLimiter,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.

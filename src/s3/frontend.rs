@@ -13,6 +13,7 @@ use crate::auth::{self, Authenticated, Authenticator, Payload};
 use crate::catalog::{Catalog, CatalogError};
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use crate::http::Caller as Peer;
+use crate::rate_limit::{RateLimiter, is_throttled};
 use crate::registry::settings::Right;
 use crate::replication::{Level, Outcome};
 
@@ -31,6 +32,7 @@ use super::features::cors;
 use super::form::{self, Form};
 use super::metrics;
 use super::operation::Operation;
+use super::rate_limits::{self, DeferredCharge};
 use super::reply::{self, Reply, RequestIds};
 use super::request::Request;
 use super::request::addressing;
@@ -78,7 +80,9 @@ impl S3Frontend {
     /// Creates a frontend that serves `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: S3Config) -> Self {
+        let (registry, clock) = (catalog.directory().clone(), Arc::clone(&config.clock));
         let shared = FrontendState {
+            limiter: RateLimiter::new(registry, clock, config.requests_max, config.bodies_max),
             catalog,
             authenticator: Authenticator::new(config.region.as_deref()),
             accepts_any_region: config.region.is_none(),
@@ -92,6 +96,11 @@ impl S3Frontend {
             admission: Admission::new(config.requests_max, config.bodies_max),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns the rate limiter, so that the node's other APIs can share it.
+    pub(crate) fn rate_limiter(&self) -> RateLimiter {
+        self.shared.limiter.clone()
     }
 
     /// Handles one request. The body is polled only after the request has been authenticated and
@@ -126,10 +135,15 @@ impl S3Frontend {
         let mut level = None;
         let (name, result) = match admitted {
             Ok(Dispatch::Responded(name, reply)) => (name, Ok(reply)),
-            Ok(Dispatch::Admitted(admitted)) => {
+            Ok(Dispatch::Admitted(mut admitted)) => {
                 let name = admitted.operation.name();
                 level = admitted.operation.served_level(&admitted.call);
-                (name, self.run(admitted, body).await)
+                let deferred_charge = admitted.deferred_charge.take();
+                let result = self.run(admitted, body).await;
+                if let Some(charge) = deferred_charge {
+                    charge.settle(&self.shared.limiter, &result);
+                }
+                (name, result)
             }
             Err(error) => ("Refused", Err(error)),
         };
@@ -151,7 +165,7 @@ impl S3Frontend {
         reply::set(&mut reply, "x-amz-request-id", &ids.request);
         reply::set(&mut reply, "x-amz-id-2", &ids.host);
         record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
-        reply
+        self.shared.limiter.delay_rejection(reply)
     }
 
     /// Parses the request line and headers, taking the bucket from the host or the path.
@@ -195,23 +209,27 @@ impl S3Frontend {
     }
 
     async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
-        let Admitted { operation, call, payload, expectations, form } = admitted;
+        let Admitted { operation, call, payload, expectations, form, .. } = admitted;
         // A document stays in memory until the operation has finished.
         let may_be_buffered =
             operation.body_kind() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
         let length = if may_be_buffered { expectations.length } else { Some(0) };
         let length_max = operation.document_bytes_max();
         let _permit = self.shared.admission.admit_document(&call.caller, length, length_max)?;
+        let pacer = match operation.body_kind() {
+            BodyKind::Bytes => call.start_upload(expectations.length)?,
+            _ => None,
+        };
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
             return operation
-                .run(call, UnreadBody { body, payload, declared: expectations, clock })
+                .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
                 .await;
         };
         let (form_response, body) = form.open(body);
         let put = call.request.clone();
         let result = operation
-            .run(call, UnreadBody { body, payload, declared: expectations, clock })
+            .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
             .await?;
         Ok(form_response.render(&put, result))
     }
@@ -320,7 +338,11 @@ impl S3Frontend {
             .map_err(|error| {
                 let is_candidate = |name: &str| self.is_candidate_bucket(&request, name, &caller);
                 addressing::explain(error, &request, is_candidate)
-            })?;
+            });
+        let kind = rate_limits::request_kind(&operation, &request.method);
+        let deferred_charge =
+            rate_limits::admit(&shared.limiter, &caller, access.as_ref().ok(), kind)?;
+        let access = access?;
         operation.reject_unsupported_headers(&request)?;
         let expectations =
             BodyExpectations::from_request(&request, &payload, operation.body_kind())?;
@@ -332,7 +354,7 @@ impl S3Frontend {
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, access, ids, permit };
-        Ok(Admitted { operation, call, payload, expectations, form: None })
+        Ok(Admitted { operation, call, payload, expectations, form: None, deferred_charge })
     }
 
     /// Returns whether the client may have meant `name`, a prefix of the request's host, as a
@@ -391,6 +413,8 @@ struct Admitted {
     expectations: BodyExpectations,
     /// The browser form that carried the request, if any.
     form: Option<Form>,
+    /// The charge to the bucket's rate limit, if it depends on the result of the operation.
+    deferred_charge: Option<DeferredCharge>,
 }
 
 fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
@@ -399,6 +423,7 @@ fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Du
         2 => "2xx",
         3 => "3xx",
         4 => "4xx",
+        _ if is_throttled(reply) => "throttled",
         _ => "5xx",
     };
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();

@@ -10,7 +10,8 @@ use crate::env::metrics::{counter, counters, latencies};
 pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     counters(
         "quorate_s3_requests_total",
-        "Number of completed S3 requests, by operation name and HTTP status class (such as 2xx).",
+        "Number of completed S3 requests, by operation name and HTTP status class (such as 2xx). \
+         The class is throttled if a rate limit rejected the request.",
         &["operation", "status"],
     )
 });

@@ -5,7 +5,7 @@
 //! 1. `frontend` receives the request. `request` parses and routes it, and `crate::auth` verifies
 //!    its signature.
 //! 2. `operation` parses the parameters of the selected operation.
-//! 3. `access` authorizes the operation, and `admission` applies the per-caller limits.
+//! 3. `access` authorizes the operation, and `admission` and `rate_limits` apply the limits.
 //! 4. The handler in `ops` reads the `body`, calls the catalog, and builds a `reply` or an `error`.
 //!
 //! `features` and `xml` contain the protocol code that several operations share. `form` implements
@@ -40,6 +40,7 @@ mod frontend;
 mod metrics;
 mod operation;
 mod ops;
+mod rate_limits;
 mod reply;
 mod request;
 mod xml;

@@ -22,6 +22,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("S3 API", &["s3_", "quota_", "lww_"]),
     ("Key-value API", &["kv_"]),
     ("IAM and STS APIs", &["iam_"]),
+    ("Rate limits", &["rate_limit_"]),
     ("HTTP listeners", &["http_"]),
     ("Node and background workers", &["started_", "memory_", "worker_"]),
     (

@@ -19,6 +19,7 @@ use super::expectations::BodyExpectations;
 use crate::auth::Payload;
 use crate::catalog::{BodyError, BodySource, Checksum, ChecksumAlgorithm, VerifiedBody};
 use crate::env::{Clock, deadline_in, timeout_at};
+use crate::rate_limit::Pacer;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 
@@ -51,12 +52,15 @@ pub(crate) struct UnreadBody {
     pub(crate) declared: BodyExpectations,
     /// The clock for read timeouts.
     pub(crate) clock: Arc<dyn Clock>,
+    /// The pacer, if a rate limit slows the upload down.
+    pub(crate) pacer: Option<Pacer>,
 }
 
 impl UnreadBody {
     /// Starts reading the body.
     pub(crate) fn open(self) -> IncomingBody {
-        IncomingBody::new(self.body, self.payload, self.declared, self.clock)
+        let body = IncomingBody::new(self.body, self.payload, self.declared, self.clock);
+        IncomingBody { pacer: self.pacer, ..body }
     }
 }
 
@@ -74,6 +78,8 @@ pub(crate) struct IncomingBody {
     received_bytes: u64,
     /// Total time spent waiting for the client.
     waited: Duration,
+    /// The pacer of a rate-limited upload. Its pauses do not count as waiting for the client.
+    pacer: Option<Pacer>,
 }
 
 impl IncomingBody {
@@ -109,6 +115,7 @@ impl IncomingBody {
             clock,
             received_bytes,
             waited,
+            pacer: None,
         }
     }
 
@@ -252,6 +259,9 @@ impl BodySource for IncomingBody {
             Some(data) => self.record_data(data)?,
             None => self.ended = true,
         }
+        if let (Some(pacer), Some(data)) = (&mut self.pacer, &data) {
+            pacer.pass(data.len() as u64).await;
+        }
         Ok(data)
     }
 
@@ -333,7 +343,8 @@ mod tests {
         let buffers: Vec<_> = wire.chunks(1_000).map(Bytes::copy_from_slice).collect();
         let buffers = stream::iter(buffers.into_iter().map(Ok::<_, std::io::Error>));
         let clock = Arc::new(OsClock::new());
-        UnreadBody { body: Body::from_stream(buffers), payload, declared, clock }.open()
+        UnreadBody { body: Body::from_stream(buffers), payload, declared, clock, pacer: None }
+            .open()
     }
 
     async fn read(mut body: IncomingBody) -> Result<(Vec<u8>, VerifiedBody), S3Error> {
@@ -468,7 +479,7 @@ mod tests {
             });
             let body = Body::from_stream(buffers);
             let (payload, declared) = (Payload::Unsigned, BodyExpectations::default());
-            let unread = UnreadBody { body, payload, declared, clock };
+            let unread = UnreadBody { body, payload, declared, clock, pacer: None };
             read(unread.open()).await.map(|(bytes, _)| bytes.len()).map_err(|error| error.code)
         };
 

@@ -192,7 +192,8 @@ async fn copy(
     (algorithm, condition): (Option<ChecksumAlgorithm>, WriteCondition),
 ) -> Result<PutReceipt, S3Error> {
     let mut body =
-        CopyBody::new(&reader, 0..reader.head.size, checksum_algorithms(&reader.head, algorithm));
+        CopyBody::new(&reader, 0..reader.head.size, checksum_algorithms(&reader.head, algorithm))
+            .rate_limited(call)?;
     Ok(call.catalog().put_object(call.bucket()?, key, object, condition, &mut body).await?)
 }
 

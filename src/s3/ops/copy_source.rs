@@ -15,6 +15,7 @@ use crate::catalog::{
     VersionId,
 };
 use crate::env::is_bulk;
+use crate::rate_limit::Pacer;
 use crate::replication::Outcome;
 use crate::s3::body::Digests;
 use crate::s3::call::Call;
@@ -108,6 +109,7 @@ pub(super) struct CopyBody {
     length: u64,
     bytes_read: u64,
     digests: Option<Digests>,
+    pacer: Option<Pacer>,
 }
 
 impl CopyBody {
@@ -123,7 +125,15 @@ impl CopyBody {
             _ => reader.read(range),
         };
         let digests = Some(Digests::new(compute).for_length(Some(length)));
-        Self { bytes, length, bytes_read: 0, digests }
+        Self { bytes, length, bytes_read: 0, digests, pacer: None }
+    }
+
+    /// Charges the copy to the rate limits of `call`, which then pace the body.
+    ///
+    /// # Errors
+    /// Returns `SlowDown` if a rate limit rejects the copy.
+    pub(super) fn rate_limited(self, call: &Call) -> Result<Self, S3Error> {
+        Ok(Self { pacer: call.start_copy(self.length)?, ..self })
     }
 }
 
@@ -166,6 +176,9 @@ impl BodySource for CopyBody {
         self.bytes_read += buffer.len() as u64;
         if let Some(digests) = &mut self.digests {
             digests.update(&buffer);
+        }
+        if let Some(pacer) = &mut self.pacer {
+            pacer.pass(buffer.len() as u64).await;
         }
         Ok(Some(buffer))
     }

@@ -72,6 +72,10 @@ impl DeleteObjects {
         }
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let (entries, quiet) = parse(&document)?;
+        let is_authorized = |entry: &&DeleteEntry| {
+            call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref()).is_ok()
+        };
+        call.charge_deletions(entries.len(), || entries.iter().filter(is_authorized).count())?;
         let deleted =
             stream::iter(group_by_key(entries)).map(|entries| delete_sequentially(&call, entries));
         let deleted = deleted.buffer_unordered(CONCURRENCY).flat_map(stream::iter);

@@ -102,7 +102,12 @@ impl GetObject {
         let (mut reply, range) = self.response_headers(&call, &reader.head)?;
         reply::served(&mut reply, reader.served);
         if !range.is_empty() {
-            *reply.body_mut() = read(&reader, range).await?;
+            let pacer = call.start_download(range.end - range.start)?;
+            let body = read(&reader, range).await?;
+            *reply.body_mut() = match pacer {
+                Some(pacer) => pacer.pace(body),
+                None => body,
+            };
         }
         Ok(reply)
     }

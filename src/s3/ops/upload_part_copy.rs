@@ -51,7 +51,7 @@ impl UploadPartCopy {
         let owned_call = call.clone();
         let work = run_copy(call.clone(), range.end - range.start, async move {
             let compute = upload_summary.object.begun_with().map(|(algorithm, _)| algorithm);
-            let mut body = CopyBody::new(&reader, range, compute);
+            let mut body = CopyBody::new(&reader, range, compute).rate_limited(&owned_call)?;
             let Self { key, upload, part, .. } = self;
             let bucket = owned_call.bucket()?;
             let part = NewPart { number: part, clients_key };

@@ -1,0 +1,66 @@
+//! Charging of key-value requests and their values to the rate limits of accounts and buckets.
+
+use http_body::Body as _;
+
+use crate::catalog::is_small_body;
+use crate::rate_limit::{Footprint, RateLimited, RateLimiter, Tenants};
+use crate::registry::settings::RateKind;
+use crate::replication::Outcome;
+
+use super::error::{Kind, KvError};
+use super::response::KvResponse;
+use super::route::Operation;
+
+impl From<RateLimited> for KvError {
+    fn from(error: RateLimited) -> Self {
+        Self {
+            outcome: Some(Outcome::None),
+            rate_limit: Some(error.limit_name().into_boxed_str()),
+            ..Self::new(Kind::SlowDown, error.to_string())
+        }
+    }
+}
+
+/// Returns the limit against which a request counts.
+pub(super) const fn request_kind(operation: Operation) -> RateKind {
+    match operation {
+        Operation::Get | Operation::Head | Operation::Document => RateKind::Reads,
+        Operation::Put | Operation::Delete => RateKind::Writes,
+        Operation::Scan => RateKind::Lists,
+    }
+}
+
+/// Waits until `tenants` may write a value of `length` bytes.
+///
+/// # Errors
+/// Returns a `slow_down` error if too many transfers are being paced.
+pub(super) async fn pace_write(
+    limiter: &RateLimiter,
+    tenants: Tenants<'_>,
+    length: u64,
+    footprint: Footprint,
+) -> Result<(), KvError> {
+    let charges = [(tenants, RateKind::WriteBytes)];
+    if let Some(mut pacer) = limiter.start_transfer(&charges, Some(length), footprint)? {
+        pacer.pass(length).await;
+    }
+    Ok(())
+}
+
+/// Charges the body of `response` to `tenants`, and paces it if necessary.
+///
+/// # Errors
+/// Returns a `slow_down` error if too many transfers are being paced.
+pub(super) fn pace_response(
+    limiter: &RateLimiter,
+    tenants: Tenants<'_>,
+    response: KvResponse,
+) -> Result<KvResponse, KvError> {
+    let length = response.body().size_hint().exact();
+    // The whole response stays in memory while it is sent.
+    let footprint = if is_small_body(length) { Footprint::Request } else { Footprint::Buffer };
+    Ok(match limiter.start_transfer(&[(tenants, RateKind::ReadBytes)], length, footprint)? {
+        Some(pacer) => response.map(|body| pacer.pace(body)),
+        None => response,
+    })
+}

@@ -1,0 +1,46 @@
+//! The bound on the node resources that paced transfers hold while they wait.
+
+use std::collections::BTreeMap;
+
+use super::limiter::Tenant;
+
+/// A share of one node resource. A tenant obtains a slot only while it holds fewer slots than are
+/// free. One tenant therefore holds at most half of the slots, the next one half of the rest, and
+/// the last slot goes only to a tenant that has none.
+pub(super) struct SlotPool {
+    free: usize,
+    /// Slots in use by tenant. A tenant without slots has no entry.
+    held: BTreeMap<Tenant, usize>,
+}
+
+impl SlotPool {
+    /// Creates a pool of `capacity` slots.
+    pub(super) const fn new(capacity: usize) -> Self {
+        Self { free: capacity, held: BTreeMap::new() }
+    }
+
+    /// Returns whether a transfer that belongs to all of `tenants` may take a slot.
+    pub(super) fn has_slot_for(&self, tenants: &[Tenant]) -> bool {
+        let most = tenants.iter().filter_map(|tenant| self.held.get(tenant)).max();
+        most.copied().unwrap_or(0) < self.free
+    }
+
+    /// Takes one slot, which counts for each of `tenants`.
+    pub(super) fn take(&mut self, tenants: &[Tenant]) {
+        self.free = self.free.saturating_sub(1);
+        for tenant in tenants {
+            *self.held.entry(tenant.clone()).or_default() += 1;
+        }
+    }
+
+    /// Releases a slot that was taken for `tenants`.
+    pub(super) fn release(&mut self, tenants: &[Tenant]) {
+        self.free += 1;
+        for tenant in tenants {
+            match self.held.get_mut(tenant) {
+                Some(held) if *held > 1 => *held -= 1,
+                _ => drop(self.held.remove(tenant)),
+            }
+        }
+    }
+}
