@@ -21,6 +21,7 @@ use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::MaintenanceRequest;
 use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::ranges::{BucketRedundancy, PartitionMap};
+use super::rate_limits::RateLimitControl;
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
@@ -62,6 +63,11 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Returns the current redundancy of the bucket with this name.
     fn bucket_redundancy(&self, _name: &str) -> Option<BucketRedundancy> {
+        None
+    }
+
+    /// Returns the operations on rate limits, or `None` if this node does not support them.
+    fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
         None
     }
 

@@ -20,6 +20,7 @@ mod model;
 mod nodes;
 mod object_health;
 mod ranges;
+mod rate_limits;
 mod rebuild;
 mod repair;
 mod router;
@@ -56,6 +57,7 @@ pub use object_health::{
 pub use ranges::{
     BucketDetails, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
 };
+pub use rate_limits::{BucketReport, BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::RebuildApproval;
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,

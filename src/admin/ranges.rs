@@ -13,6 +13,7 @@ use super::api::BucketInfo;
 use super::charts::{PartitionInfo, PartitionsReport};
 use super::control::ClusterControl;
 use super::error::AdminError;
+use super::rate_limits::BucketReport;
 
 /// The response to `GET /v1/ring/partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +42,7 @@ pub struct RangeInfo {
     pub placement: PartitionInfo,
 }
 
-/// The response to `GET /v1/buckets/{name}`.
+/// A bucket with its settings, usage and redundancy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketDetails {
     /// The bucket and its settings.
@@ -114,9 +115,10 @@ pub(super) async fn partitions(State(control): Control) -> Result<Json<Partition
 pub(super) async fn bucket(
     State(control): Control,
     Path(name): Path<String>,
-) -> Result<Json<BucketDetails>, AdminError> {
+) -> Result<Json<BucketReport>, AdminError> {
     let bucket = control.bucket(&name).await?;
-    Ok(Json(BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) }))
+    let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
+    Ok(Json(BucketReport::new(&*control, details)))
 }
 
 pub(super) async fn stage_doubling(

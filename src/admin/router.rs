@@ -24,6 +24,7 @@ use super::error::{AdminError, ErrorKind};
 use super::layout::{CommitRequest, LayoutChange};
 use super::model::{ClusterStatus, HintsReport};
 use super::ranges;
+use super::rate_limits::{BucketSummary, KeyReport};
 use super::repair::{RepairReport, RepairRequest};
 
 /// The accepted bearer tokens. They are stored and compared as SHA-256 hashes, so the duration of a
@@ -100,6 +101,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
         .route("/v1/keys/{id}/rotate", post(rotate_key))
         .merge(super::nodes::routes())
+        .merge(super::rate_limits::routes())
         .merge(super::rebuild::routes())
         .merge(super::disks::routes())
         .merge(super::object_health::routes())
@@ -238,8 +240,9 @@ async fn repair(
     control.repair(Some(parse_body(request)?)).await.map(Json)
 }
 
-async fn buckets(State(control): Control) -> ApiResult<Vec<super::BucketInfo>> {
-    control.buckets().await.map(Json)
+async fn buckets(State(control): Control) -> ApiResult<Vec<BucketSummary>> {
+    let buckets = control.buckets().await?;
+    Ok(Json(buckets.into_iter().map(|bucket| BucketSummary::new(&*control, bucket)).collect()))
 }
 
 async fn create_bucket(
@@ -254,8 +257,9 @@ async fn set_bucket(
     State(control): Control,
     Path(name): Path<String>,
     request: Result<Json<SetBucketRequest>, JsonRejection>,
-) -> ApiResult<super::BucketInfo> {
-    control.set_bucket(&name, parse_body(request)?).await.map(Json)
+) -> ApiResult<BucketSummary> {
+    let bucket = control.set_bucket(&name, parse_body(request)?).await?;
+    Ok(Json(BucketSummary::new(&*control, bucket)))
 }
 
 async fn change_grant(
@@ -322,8 +326,9 @@ async fn key_usage(
     control.key_usage(query).await.map(Json)
 }
 
-async fn keys(State(control): Control) -> ApiResult<Vec<super::KeyInfo>> {
-    control.keys().await.map(Json)
+async fn keys(State(control): Control) -> ApiResult<Vec<KeyReport>> {
+    let keys = control.keys().await?;
+    Ok(Json(keys.into_iter().map(|key| KeyReport::new(&*control, key)).collect()))
 }
 
 async fn create_key(
@@ -338,16 +343,18 @@ async fn create_key(
     Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 
-async fn key(State(control): Control, Path(id): Path<String>) -> ApiResult<super::KeyInfo> {
-    control.key(&id).await.map(Json)
+async fn key(State(control): Control, Path(id): Path<String>) -> ApiResult<KeyReport> {
+    let key = control.key(&id).await?;
+    Ok(Json(KeyReport::new(&*control, key)))
 }
 
 async fn set_key(
     State(control): Control,
     Path(id): Path<String>,
     request: Result<Json<SetKeyRequest>, JsonRejection>,
-) -> ApiResult<super::KeyInfo> {
-    control.set_key(&id, parse_body(request)?).await.map(Json)
+) -> ApiResult<KeyReport> {
+    let key = control.set_key(&id, parse_body(request)?).await?;
+    Ok(Json(KeyReport::new(&*control, key)))
 }
 
 async fn rotate_key(

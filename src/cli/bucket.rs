@@ -3,16 +3,18 @@
 use clap::Subcommand;
 
 use crate::admin::{
-    BucketDetails, BucketInfo, CreateBucketRequest, OPERATOR_OWNER_ID, SetBucketRequest,
+    BucketDetails, BucketInfo, BucketReport, BucketSummary, CreateBucketRequest, OPERATOR_OWNER_ID,
+    SetBucketRequest,
 };
 use crate::client::encode_component;
-use crate::registry::settings::{KvMode, StorageAmount, StorageClass};
+use crate::registry::settings::{KvMode, RateLimits, StorageAmount, StorageClass};
 use crate::replication::Level;
 use crate::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::key::format_rights;
+use super::rate_limits::{RateLimitArgs, format_cell};
 use super::report::Report;
 use super::table::{Table, format_time};
 
@@ -43,7 +45,7 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, default storage class or quota
+    /// Change a bucket's consistency level, default storage class, quota or rate limits
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Bucket name
@@ -57,6 +59,8 @@ pub(super) enum BucketCommand {
         class: Option<StorageClass>,
         #[command(flatten)]
         quota: QuotaArgs,
+        #[command(flatten)]
+        rate_limits: RateLimitArgs,
     },
     /// Delete an empty bucket
     Delete {
@@ -76,7 +80,15 @@ pub(super) struct QuotaArgs {
     pub(super) max_objects: Option<u64>,
 }
 
-fn parse_byte_limit(text: &str) -> Result<u64, String> {
+impl QuotaArgs {
+    /// Returns whether any flag was given.
+    pub(super) const fn is_given(self) -> bool {
+        self.quota.is_some() || self.max_objects.is_some()
+    }
+}
+
+/// Parses a size, or `none` as 0.
+pub(super) fn parse_byte_limit(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         text => match text.parse::<ByteCount>() {
@@ -86,7 +98,8 @@ fn parse_byte_limit(text: &str) -> Result<u64, String> {
     }
 }
 
-fn parse_count_limit(text: &str) -> Result<u64, String> {
+/// Parses a count, or `none` as 0.
+pub(super) fn parse_count_limit(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
         text => text.parse().map_err(|_| {
@@ -123,26 +136,31 @@ pub(super) async fn run(
         BucketCommand::Create { name, level, n, owner, kv } => {
             let request = CreateBucketRequest { name, level, n, owner, kv: kv.into() };
             let bucket: BucketInfo = admin.post("/v1/buckets", &request).await?;
-            Report::formatted(output, &bucket, render_bucket)
+            Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default()))
         }
         BucketCommand::List => {
-            let buckets: Vec<BucketInfo> = admin.get("/v1/buckets").await?;
+            let buckets: Vec<BucketSummary> = admin.get("/v1/buckets").await?;
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
-            let details: BucketDetails = admin.get(&path(&name)).await?;
-            Report::formatted(output, &details, |BucketDetails { bucket, redundancy }| {
+            let report: BucketReport = admin.get(&path(&name)).await?;
+            Report::formatted(output, &report, |BucketReport { details, rate_limits }| {
+                let BucketDetails { bucket, redundancy } = details;
                 let survival =
                     redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
-                render_bucket(bucket) + &survival.unwrap_or_default()
+                render_bucket(bucket, rate_limits) + &survival.unwrap_or_default()
             })
         }
-        BucketCommand::Set { name, level, class, quota } => {
+        BucketCommand::Set { name, level, class, quota, rate_limits } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
-            let bucket: BucketInfo = admin.patch(&path(&name), &request).await?;
+            let change = rate_limits.change()?;
+            let mut summary: BucketSummary = admin.patch(&path(&name), &request).await?;
+            if !change.is_empty() {
+                summary = admin.patch(&format!("{}/rate-limits", path(&name)), &change).await?;
+            }
             let render = if level.is_some() { render_level_change } else { render_bucket };
-            Report::formatted(output, &bucket, render)
+            Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))
         }
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
@@ -157,12 +175,22 @@ fn path(name: &str) -> String {
     format!("/v1/buckets/{}", encode_component(name))
 }
 
-fn render_buckets(buckets: &[BucketInfo]) -> String {
+fn render_buckets(buckets: &[BucketSummary]) -> String {
     if buckets.is_empty() {
         return "There are no buckets.\nNext: quorate bucket create NAME\n".to_owned();
     }
-    let mut table = Table::new(&["Name", "Level", ">N", ">R", ">W", ">Shards", "Created", "Owner"]);
-    for bucket in buckets {
+    let mut table = Table::new(&[
+        "Name",
+        "Level",
+        ">N",
+        ">R",
+        ">W",
+        ">Shards",
+        "Created",
+        "Rate limits",
+        "Owner",
+    ]);
+    for BucketSummary { bucket, rate_limits } in buckets {
         table.row([
             bucket.name.clone(),
             bucket.level.to_string(),
@@ -171,6 +199,7 @@ fn render_buckets(buckets: &[BucketInfo]) -> String {
             bucket.w.to_string(),
             bucket.index_shards.to_string(),
             format_time(bucket.created_unix_ms),
+            format_cell(rate_limits),
             bucket.owner_id.clone(),
         ]);
     }
@@ -185,7 +214,7 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
 }
 
 /// Renders the details of one bucket.
-pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
+pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
@@ -200,6 +229,7 @@ pub(super) fn render_bucket(bucket: &BucketInfo) -> String {
         ),
         ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),
         ("Quota", bucket.quota.to_string()),
+        ("Rate limits", rate_limits.to_string()),
         ("KV mode", describe_kv_mode(bucket.kv).to_owned()),
         ("Epoch", bucket.epoch.to_string()),
         ("Index shards", bucket.index_shards.to_string()),
@@ -259,8 +289,8 @@ fn render_packing(bucket: &BucketInfo) -> String {
 }
 
 /// Renders a bucket after a change of its consistency level.
-fn render_level_change(bucket: &BucketInfo) -> String {
-    let mut text = render_bucket(bucket);
+fn render_level_change(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
+    let mut text = render_bucket(bucket, rate_limits);
     text.push_str(
         "All replicas now reject writes that started at the old level. Writes acknowledged \
          earlier may be missing from some replicas\n\

@@ -4,7 +4,7 @@
 use clap::Subcommand;
 
 use crate::admin::{
-    BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyInfo, SetKeyRequest,
+    BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyReport, SetKeyRequest,
 };
 use crate::client::encode_component;
 use crate::registry::settings::{Right, Rights};
@@ -12,6 +12,7 @@ use crate::registry::settings::{Right, Rights};
 use super::OutputFormat;
 use super::bucket::QuotaArgs;
 use super::client::AdminClient;
+use super::rate_limits::{RateLimitArgs, format_cell};
 use super::report::Report;
 use super::table::{Table, format_time};
 
@@ -35,13 +36,15 @@ pub(super) enum KeyCommand {
         /// Access key ID of the credential
         access_key_id: String,
     },
-    /// Set the combined quota for all buckets owned by a credential's account
+    /// Set the rate limits of a credential's account, or the combined quota of its buckets
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Access key ID of the credential
         access_key_id: String,
         #[command(flatten)]
         quota: QuotaArgs,
+        #[command(flatten)]
+        rate_limits: RateLimitArgs,
     },
     /// Grant a credential permissions on a bucket
     #[command(group = clap::ArgGroup::new("rights").required(true).multiple(true))]
@@ -102,17 +105,15 @@ pub(super) async fn run(
             Report::formatted(output, &key, render_new_secret)
         }
         KeyCommand::List => {
-            let keys: Vec<KeyInfo> = admin.get("/v1/keys").await?;
+            let keys: Vec<KeyReport> = admin.get("/v1/keys").await?;
             Report::formatted(output, &keys, |keys| render_keys(keys))
         }
         KeyCommand::Info { access_key_id } => {
-            let key: KeyInfo = admin.get(&path(&access_key_id)).await?;
+            let key: KeyReport = admin.get(&path(&access_key_id)).await?;
             Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
-        KeyCommand::Set { access_key_id, quota } => {
-            let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
-            let request = SetKeyRequest { max_bytes, max_objects };
-            let key: KeyInfo = admin.patch(&path(&access_key_id), &request).await?;
+        KeyCommand::Set { access_key_id, quota, rate_limits } => {
+            let key = set_limits(admin, &path(&access_key_id), quota, rate_limits).await?;
             Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
         KeyCommand::Grant { access_key_id, bucket, read, write, owner } => {
@@ -138,6 +139,25 @@ pub(super) async fn run(
             })
         }
     }
+}
+
+/// Changes the quota and the rate limits of the credential at `path`, and returns the credential.
+async fn set_limits(
+    admin: &AdminClient,
+    path: &str,
+    quota: QuotaArgs,
+    rate_limits: RateLimitArgs,
+) -> anyhow::Result<KeyReport> {
+    let change = rate_limits.change()?;
+    if quota.is_given() {
+        let request = SetKeyRequest { max_bytes: quota.quota, max_objects: quota.max_objects };
+        let key: KeyReport = admin.patch(path, &request).await?;
+        if change.is_empty() {
+            return Ok(key);
+        }
+    }
+    let key: KeyReport = admin.patch(&format!("{path}/rate-limits"), &change).await?;
+    Ok(key)
 }
 
 async fn change_grant(
@@ -183,13 +203,21 @@ fn render_new_secret(key: &KeyCreated) -> String {
     )
 }
 
-fn render_keys(keys: &[KeyInfo]) -> String {
+fn render_keys(keys: &[KeyReport]) -> String {
     if keys.is_empty() {
         return "There are no credentials.\nNext: quorate key create NAME\n".to_owned();
     }
-    let mut table =
-        Table::new(&["Access key ID", "Name", "Created", "Buckets", "Grants", "Quota", "Owner"]);
-    for key in keys {
+    let mut table = Table::new(&[
+        "Access key ID",
+        "Name",
+        "Created",
+        "Buckets",
+        "Grants",
+        "Quota",
+        "Rate limits",
+        "Owner",
+    ]);
+    for KeyReport { key, rate_limits } in keys {
         table.row([
             key.access_key_id.clone(),
             key.name.clone(),
@@ -201,6 +229,7 @@ fn render_keys(keys: &[KeyInfo]) -> String {
                 .collect::<Vec<_>>()
                 .join(" "),
             if key.quota.is_none() { "-".to_owned() } else { key.quota.to_string() },
+            format_cell(rate_limits),
             key.owner_id.clone(),
         ]);
     }

@@ -32,6 +32,7 @@ mod minio;
 mod node;
 mod object;
 mod object_list;
+mod rate_limits;
 mod redundancy;
 mod reencoding;
 mod repair;

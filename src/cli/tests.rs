@@ -58,6 +58,8 @@ fn documented_commands_parse() {
         "quorate transfers --watch",
         "quorate bucket create b --level quorum --owner QK1",
         "quorate bucket info b",
+        "quorate bucket set b --read-rate 100 --write-bandwidth 10MiB",
+        "quorate key set QK1 --quota 1TiB --list-rate none",
         "quorate repair start --wait --timeout 10m",
         "quorate repair start --partition 7",
         "quorate repair status -o json",

@@ -58,6 +58,7 @@ const ASSETS: &[Asset] = assets![
     "overview.js",
     "plots.js",
     "preview.js",
+    "rate-limits.js",
     "repair.js",
     "ring-picture.js",
     "ring.js",

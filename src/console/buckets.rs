@@ -10,7 +10,9 @@ use axum::Json;
 use axum::extract::{Path, State};
 use serde::Serialize;
 
-use crate::registry::settings::{OpenUploads, Quota, Right, Rights, StorageAmount, StorageClass};
+use crate::registry::settings::{
+    OpenUploads, Quota, RateLimits, Right, Rights, StorageAmount, StorageClass,
+};
 use crate::registry::{BucketRecord, OwnerId, Registry, Versioning};
 use crate::replication::Level;
 
@@ -33,6 +35,7 @@ pub(super) struct BucketView {
     is_locked: bool,
     is_public: bool,
     quota: Quota,
+    rate_limits: RateLimits,
     /// Current usage. It is returned for a single bucket but not in listings.
     holds: Option<StorageAmount>,
     /// The bucket's incomplete multipart uploads. Like `holds`, this is returned only for a single
@@ -104,6 +107,7 @@ impl ConsoleState {
             is_locked: bucket.lock.is_some(),
             is_public: bucket.settings.is_open(),
             quota: bucket.settings.quota,
+            rate_limits: bucket.settings.rate_limits,
             holds: None,
             open_uploads: None,
             used_as: credential.as_ref().map(|credential| credential.name.clone()),

@@ -9,10 +9,10 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ExprMethodCall};
 
 use crate::admin::{
-    AdminError, BucketDetails, BucketInfo, BytesReport, ClusterStatus, CommitRequest,
+    AdminError, BucketInfo, BucketReport, BucketSummary, BytesReport, ClusterStatus, CommitRequest,
     CreateBucketRequest, CreateKeyRequest, DiskChange, DisksReport, EncryptionChange,
     EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport,
-    InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
+    InitRequest, KeyCreated, KeyReport, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
     LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval,
     RepairReport, RepairRequest, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
     RingReport, SecretChange, SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport,
@@ -21,6 +21,7 @@ use crate::admin::{
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 use crate::generated::source::{Source, callee, string_literal};
+use crate::registry::settings::RateLimitsChange;
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
@@ -188,19 +189,26 @@ fn repair_operations() -> Vec<Operation> {
 
 fn bucket_operations() -> Vec<Operation> {
     vec![
-        op("get /v1/buckets", "listBuckets", "List all buckets.").returns::<Vec<BucketInfo>>(),
+        op("get /v1/buckets", "listBuckets", "List all buckets.").returns::<Vec<BucketSummary>>(),
         op("post /v1/buckets", "createBucket", "Create a bucket.")
             .body::<CreateBucketRequest>()
             .creates::<BucketInfo>(),
         op("get /v1/buckets/{name}", "getBucket", "Get a bucket's settings and usage.")
-            .returns::<BucketDetails>(),
+            .returns::<BucketReport>(),
         op(
             "patch /v1/buckets/{name}",
             "setBucket",
             "Change a bucket's consistency level, storage class or quota.",
         )
         .body::<SetBucketRequest>()
-        .returns::<BucketInfo>(),
+        .returns::<BucketSummary>(),
+        op(
+            "patch /v1/buckets/{name}/rate-limits",
+            "setBucketRateLimits",
+            "Change a bucket's rate limits.",
+        )
+        .body::<RateLimitsChange>()
+        .returns::<BucketSummary>(),
         op("delete /v1/buckets/{name}", "deleteBucket", "Delete an empty bucket."),
         op(
             "patch /v1/buckets/{name}/grants",
@@ -299,19 +307,26 @@ fn encryption_operations() -> Vec<Operation> {
 
 fn credential_operations() -> Vec<Operation> {
     vec![
-        op("get /v1/keys", "listKeys", "List all credentials.").returns::<Vec<KeyInfo>>(),
+        op("get /v1/keys", "listKeys", "List all credentials.").returns::<Vec<KeyReport>>(),
         op("post /v1/keys", "createKey", "Create a credential.")
             .body::<CreateKeyRequest>()
             .creates::<KeyCreated>(),
         op("get /v1/keys/{id}", "getKey", "Get a credential without its secret access key.")
-            .returns::<KeyInfo>(),
+            .returns::<KeyReport>(),
         op(
             "patch /v1/keys/{id}",
             "setKey",
             "Change the combined quota of all buckets that a credential owns.",
         )
         .body::<SetKeyRequest>()
-        .returns::<KeyInfo>(),
+        .returns::<KeyReport>(),
+        op(
+            "patch /v1/keys/{id}/rate-limits",
+            "setKeyRateLimits",
+            "Change the rate limits of a credential's account.",
+        )
+        .body::<RateLimitsChange>()
+        .returns::<KeyReport>(),
         op(
             "delete /v1/keys/{id}",
             "deleteKey",

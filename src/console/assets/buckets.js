@@ -7,6 +7,7 @@ import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
 import { count, moment, quota, replicaCount } from './format.js';
+import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { badge, button, card, empty, field, heading, note, table, toast } from './widgets.js';
@@ -57,6 +58,7 @@ function listing(buckets) {
     { title: 'Replication factor', kind: 'number wide-only', cell: replicaCount },
     { title: session.is_operator ? 'Accessed as' : 'Permissions', kind: 'wide-only', cell: access },
     { title: 'Quota', kind: 'wide-only', cell: (it) => quota(it.quota) },
+    { title: 'Rate limits', kind: 'prose wide-only', cell: (it) => rateLimits(it.rate_limits) },
     { title: 'Created', kind: 'number wide-only', cell: (it) => moment(it.created_unix_ms) },
   ], buckets.slice(0, SHOWN_MAX)), buckets.length > SHOWN_MAX && note(`Showing the first ${SHOWN_MAX} of ${count(buckets.length)} buckets.`)];
 }

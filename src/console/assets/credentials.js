@@ -5,6 +5,7 @@ import { endpoint, sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h } from './dom.js';
 import { NONE, exactBytes, moment, parseBytes, quota } from './format.js';
+import { askForRateLimits, rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { actions, button, card, empty, field, heading, note, pasteable, table, toast } from './widgets.js';
 
@@ -90,13 +91,15 @@ export async function show(page) {
     buckets.slice(0, NAMED_MAX).map((bucket) => h('a', { href: to('objects', { bucket }) }, bucket)), buckets.length > NAMED_MAX && `and ${buckets.length - NAMED_MAX} more`));
   const grants = (key) => (!key.grants.length ? NONE
     : h('span.badges', null, key.grants.map((it) => does(`${it.bucket}: ${it.rights.join(', ')}`, () => grant(key, [it.bucket], it), 'tag'))));
-  const offers = (key) => actions(does('Grant', () => grantAnother(key)), does('Quota', () => limit(key)), does('Rotate', () => rotate(key)), does('Delete', () => remove(key)));
+  const offers = (key) => actions(does('Grant', () => grantAnother(key)), does('Quota', () => limit(key)), does('Rate limits', () => askForRateLimits(key)),
+    does('Rotate', () => rotate(key)), does('Delete', () => remove(key)));
   fill(page.root, heading('Access keys', does('Create access key', create, 'primary')), card(null, { line: 'quorate key list' },
     !keys.length ? empty('No access keys', note('Applications use access keys to sign S3 requests.')) : table('Access keys', [
       { title: 'Name', kind: 'name prose', cell: (key) => [key.name, h('code.below', { title: `Created ${moment(key.created_unix_ms)}` }, key.access_key_id)] },
       { title: 'Owned buckets', kind: 'prose', cell: owned },
       { title: 'Grants', kind: 'prose', cell: grants },
       { title: 'Quota', cell: (key) => quota(key.quota) },
+      { title: 'Rate limits', kind: 'prose', cell: (key) => rateLimits(key.rate_limits) },
       { kind: 'offers', cell: offers },
     ], keys)));
 }

@@ -7,6 +7,7 @@ import { admin } from './api.js';
 import { CLASSES, LEVELS } from './bucket.js';
 import { sh } from './commands.js';
 import { exactBytes, parseBytes } from './format.js';
+import { rateLimitSetting } from './rate-limits.js';
 import { call, request } from './s3.js';
 
 const absent = (error) => (error.status === 404 && error.code !== 'NoSuchBucket' && error.code !== 'NOT_FOUND' ? null : Promise.reject(error));
@@ -130,4 +131,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, versions, lock, policy, public: publicAccess, cors, lifecycle, encryption, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, lifecycle, encryption, tags };

@@ -10,6 +10,7 @@ import { fill, h } from './dom.js';
 import { editorCard } from './editor.js';
 
 import { bytes, counted, moment, quota, replicaCount } from './format.js';
+import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { actions, button, card, facts, note, problem, table } from './widgets.js';
@@ -65,9 +66,10 @@ async function generalCard(bucket, changed) {
     'To pack': amount(told?.packing?.pending),
     'Packing waits': told?.packing?.wait_reason,
     Quota: quota(bucket.quota),
+    'Rate limits': rateLimits(bucket.rate_limits),
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
-  }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class and quota.'),
+  }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class, quota and rate limits.'),
   actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
     (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));
 }

@@ -18,7 +18,7 @@ use crate::admin::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
     SetKeyRequest, TrafficReport, WorkersReport,
 };
-use crate::admin::{BucketRedundancy, PartitionMap};
+use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::{CatalogError, ReplicaContents};
@@ -28,7 +28,7 @@ use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
 use crate::node::secrets::Secrets;
 use crate::node::start::Node;
-use crate::registry::settings::{BucketSettings, Quota, Rights, SettingsChange};
+use crate::registry::settings::{BucketSettings, Rights, SettingsChange};
 use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
@@ -36,6 +36,7 @@ use crate::s3::Health;
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
+use super::limits::updated_quota;
 use super::owners::OwnerResources;
 use super::traffic::TrafficHistory;
 
@@ -157,7 +158,7 @@ impl AdminBackend {
             .collect()
     }
 
-    fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
+    pub(super) fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
         let nodes = self.node.membership.holder().current().map_or(0, |l| l.storage_nodes());
         let replicas = usize::from(bucket.n).min(nodes.max(1));
         BucketInfo {
@@ -233,16 +234,6 @@ fn with_secret(credential: &Credential) -> KeyCreated {
     }
 }
 
-/// Returns `quota` with the given limits applied. `None` leaves a limit unchanged, and 0 removes
-/// it.
-fn updated_quota(quota: Quota, max_bytes: Option<u64>, max_objects: Option<u64>) -> Quota {
-    let limit = |requested: Option<u64>, current: Option<u64>| match requested {
-        Some(0) => None,
-        requested => requested.or(current),
-    };
-    Quota { bytes: limit(max_bytes, quota.bytes), objects: limit(max_objects, quota.objects) }
-}
-
 fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
@@ -306,6 +297,10 @@ impl ClusterControl for AdminBackend {
 
     fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
         self.node.bucket_redundancy(name)
+    }
+
+    fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
+        Some(self)
     }
 
     fn traffic(&self) -> TrafficReport {

@@ -12,6 +12,7 @@ mod hints;
 mod history;
 pub(super) mod init;
 mod levels;
+mod limits;
 mod members;
 mod object_health;
 mod owners;
