@@ -46,6 +46,7 @@ pub mod registry;
 
 pub mod catalog;
 mod rate_limit;
+mod federation;
 pub mod topology;
 
 pub mod admin;

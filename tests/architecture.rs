@@ -30,6 +30,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("registry", 6),
     ("catalog", 7),
     ("rate_limit", 7),
+    ("federation", 7),
     ("topology", 7),
     ("object_health", 8),
     ("kv", 8),

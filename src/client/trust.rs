@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -46,44 +46,32 @@ pub enum TrustError {
     Library(#[from] rustls::Error),
 }
 
+impl Trust {
+    /// Builds the TLS configuration that implements this policy.
+    pub(crate) fn tls_config(&self) -> Result<ClientConfig, TrustError> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()?;
+        let builder = match self {
+            Self::System => builder.with_native_roots().map_err(TrustError::System)?,
+            Self::Nobody => builder.with_root_certificates(RootCertStore::empty()),
+            Self::File(file) => builder.with_root_certificates(load_roots(file)?),
+            Self::Anyone => {
+                let verifier = Arc::new(InsecureVerifier(provider));
+                builder.dangerous().with_custom_certificate_verifier(verifier)
+            }
+        };
+        Ok(builder.with_no_client_auth())
+    }
+}
+
 /// Builds a connector for both HTTP and HTTPS.
 pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, TrustError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut plain = HttpConnector::new();
     plain.set_nodelay(true);
     plain.enforce_http(false);
-    let builder = HttpsConnectorBuilder::new();
-    let builder = match trust {
-        Trust::System => builder
-            .with_provider_and_native_roots(Arc::unwrap_or_clone(provider))
-            .map_err(TrustError::System)?,
-        Trust::Nobody => {
-            builder.with_tls_config(config_with_roots(provider, RootCertStore::empty())?)
-        }
-        Trust::File(file) => {
-            builder.with_tls_config(config_with_roots(provider, load_roots(file)?)?)
-        }
-        Trust::Anyone => {
-            let verifier = Arc::new(InsecureVerifier(Arc::clone(&provider)));
-            let config = ClientConfig::builder_with_provider(provider)
-                .with_safe_default_protocol_versions()?
-                .dangerous()
-                .with_custom_certificate_verifier(verifier)
-                .with_no_client_auth();
-            builder.with_tls_config(config)
-        }
-    };
+    let builder = HttpsConnectorBuilder::new().with_tls_config(trust.tls_config()?);
     Ok(builder.https_or_http().enable_http1().wrap_connector(plain))
-}
-
-fn config_with_roots(
-    provider: Arc<CryptoProvider>,
-    root_store: RootCertStore,
-) -> Result<ClientConfig, TrustError> {
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(root_store)
-        .with_no_client_auth())
 }
 
 fn load_roots(file: &Path) -> Result<RootCertStore, TrustError> {

@@ -13,6 +13,7 @@ use tracing::Instrument as _;
 use crate::auth::{Authenticator, RequestParts, bucket_of_host};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
+use crate::federation::Federation;
 use crate::http::Caller as Peer;
 use crate::http::admission::{Permit, PermitPool};
 use crate::registry::Registry;
@@ -41,6 +42,8 @@ pub(crate) struct IamConfig {
     pub(crate) clock: Arc<dyn Clock>,
     /// The source of request IDs, entity IDs and secret keys.
     pub(crate) entropy: Arc<dyn Entropy>,
+    /// The identity providers whose users can obtain temporary credentials.
+    pub(crate) federation: Arc<Federation>,
 }
 
 /// The request handler of the IAM and STS APIs. Clones are cheap and share their state.

@@ -16,6 +16,7 @@ mod console;
 mod discovery;
 mod disk_watcher;
 mod disks;
+mod federation;
 mod full_disk_detector;
 mod layout_overrides;
 mod memory;

@@ -20,6 +20,7 @@ use crate::blob::BlobRepairSettings;
 use crate::catalog::{CatalogLimits, GcSettings};
 use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
+use crate::federation::Federation;
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
 use crate::iam::{IamConfig, IamFrontend};
 use crate::kv::{KvConfig, KvFrontend};
@@ -457,8 +458,9 @@ async fn listen(
     let environment = Environment { clock, tasks, connections: client_connections };
     let mut listeners = HttpListeners { environment, limits, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
-    let s3 = open_client_ports(&mut listeners, config, (&admin_backend.node, health), certificate)
-        .await?;
+    let federation = super::federation::start(config, &admin_backend.node)?;
+    let backends = (&admin_backend.node, health, Arc::clone(&federation));
+    let s3 = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes(
         Arc::clone(admin_backend) as Arc<_>,
@@ -482,7 +484,7 @@ async fn listen(
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
-    (node, health): (&Arc<Node>, Arc<dyn Health>),
+    (node, health, federation): (&Arc<Node>, Arc<dyn Health>, Arc<Federation>),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<Api> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
@@ -509,6 +511,7 @@ async fn open_client_ports(
     let iam = IamFrontend::new(
         node.catalog.clone(),
         IamConfig {
+            federation,
             root_domains: config.s3.root_domains.clone(),
             clock: Arc::clone(&clock),
             entropy: Arc::clone(entropy),

@@ -48,6 +48,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ),
     ("Disks", &["disk", "capacity_"]),
     ("Storage engine", &["store_", "segments", "open_extents", "rows_"]),
+    ("Identity providers", &["oidc_", "ldap_", "federation_"]),
     ("Vault", &["vault_"]),
 ];
 

@@ -51,6 +51,8 @@ impl Config {
         self.check_tls(&mut faults);
         self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
+        faults.0.extend(self.oidc.faults());
+        faults.0.extend(self.ldap.faults());
         faults.0.extend(self.packing.faults());
         match faults.0.is_empty() {
             true => Ok(()),

@@ -6,6 +6,8 @@ use serde::forward_to_deserialize_any;
 
 use super::classes::Classes;
 use super::index::Index;
+use super::ldap::Ldap;
+use super::oidc::Oidc;
 use super::packing::Packing;
 use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
@@ -27,6 +29,8 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
         "kv" => fields_of::<Kv>(),
         "admin" => fields_of::<Admin>(),
         "console" => fields_of::<Console>(),
+        "oidc" => fields_of::<Oidc>(),
+        "ldap" => fields_of::<Ldap>(),
         "vault" => fields_of::<Vault>(),
         "store" => fields_of::<Store>(),
         "packing" => fields_of::<Packing>(),
@@ -88,7 +92,7 @@ mod tests {
 
     #[test]
     fn every_section_has_keys() {
-        assert_eq!(sections().len(), 16);
+        assert_eq!(sections().len(), 18);
         for section in sections() {
             assert!(!keys_of(section).unwrap().is_empty(), "{section}");
         }

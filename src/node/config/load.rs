@@ -121,6 +121,11 @@ impl Config {
     }
 
     fn read_secrets(&mut self) -> Result<(), ConfigError> {
+        let (oidc, ldap) = (&mut self.oidc, &mut self.ldap);
+        let client_file = oidc.console_client_secret_file.as_deref();
+        read_secret("oidc", "console_client_secret", &mut oidc.console_client_secret, client_file)?;
+        let password_file = ldap.bind_password_file.as_deref();
+        read_secret("ldap", "bind_password", &mut ldap.bind_password, password_file)?;
         let Self { cluster, admin, vault, .. } = self;
         read_secret("cluster", "secret", &mut cluster.secret, cluster.secret_file.as_deref())?;
         let previous_file = cluster.previous_secret_file.as_deref();

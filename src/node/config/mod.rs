@@ -16,9 +16,11 @@ mod fileless;
 mod generated;
 mod index;
 mod keys;
+mod ldap;
 mod load;
 mod minio;
 mod normalized;
+mod oidc;
 mod packing;
 mod root;
 mod sections;
@@ -34,11 +36,13 @@ pub use fileless::{FilelessMode, StartingUser};
 pub(super) use generated::derived_admin_token;
 pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};
 pub use index::Index;
+pub use ldap::Ldap;
 pub use load::ConfigError;
 pub use minio::{
     DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, ignored_minio_variables,
     with_minio_env_file,
 };
+pub use oidc::{Oidc, OidcIssuer};
 pub use packing::Packing;
 pub use root::{InitialResources, InitialResourcesError, RootCredential};
 pub use sections::{

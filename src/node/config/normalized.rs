@@ -22,6 +22,10 @@ impl Config {
     }
 
     fn settings(&self) -> Vec<Setting> {
+        [self.core_settings(), self.oidc.shown(), self.ldap.shown()].concat()
+    }
+
+    fn core_settings(&self) -> Vec<Setting> {
         let Self { node, cluster, peer, s3, classes, kv, admin, vault, store, .. } = self;
         let Self { packing, hints, repair, limits, log, .. } = self;
         vec![
@@ -131,9 +135,15 @@ mod tests {
         for section in sections() {
             for key in keys_of(section).unwrap() {
                 let setting = format!("{section}.{key}");
-                let is_secret =
-                    ["cluster.secret", "cluster.previous_secret", "admin.token", "vault.token"]
-                        .contains(&&*setting);
+                let is_secret = [
+                    "cluster.secret",
+                    "cluster.previous_secret",
+                    "admin.token",
+                    "vault.token",
+                    "oidc.console_client_secret",
+                    "ldap.bind_password",
+                ]
+                .contains(&&*setting);
                 // All storage classes are shown in a single line.
                 let is_shown = shown.contains(&&*setting) || shown.contains(section);
                 assert_eq!(is_shown, !is_secret, "{setting}");

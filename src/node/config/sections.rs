@@ -14,6 +14,8 @@ use crate::types::{ByteCount, Network};
 
 use super::classes::Classes;
 use super::index::Index;
+use super::ldap::Ldap;
+use super::oidc::Oidc;
 use super::packing::Packing;
 use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
 
@@ -37,6 +39,10 @@ pub struct Config {
     pub admin: Admin,
     /// The web console.
     pub console: Console,
+    /// The trusted OpenID Connect issuers.
+    pub oidc: Oidc,
+    /// The LDAP directory.
+    pub ldap: Ldap,
     /// The external KMS.
     pub vault: Vault,
     /// The local storage engine.

@@ -140,6 +140,11 @@ health_codes! {
             mark it out and restore its redundancy. The finding states the reason.",
         action: "Start the member or replace it. `quorate node list` shows the reason for each \
             member.";
+    LdapUnreachable = "LDAP_UNREACHABLE", Warning,
+        meaning: "A node cannot connect to the LDAP server, bind as `ldap.bind_dn` or search for \
+            users. LDAP users cannot sign in on that node, but their existing credentials keep \
+            working.",
+        action: "Start the LDAP server, or correct the `[ldap]` section and restart the node.";
     MetadataNarrow = "METADATA_NARROW", Warning,
         meaning: "A bucket has fewer metadata replicas than its erasure code needs, and the cluster \
             cannot add them. The finding states the reason.",
@@ -204,6 +209,11 @@ health_codes! {
         action: "Resolve `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if they are \
             reported. The objects are then re-encoded automatically; `quorate transfers` shows the \
             progress.";
+    OidcIssuerUnreachable = "OIDC_ISSUER_UNREACHABLE", Warning,
+        meaning: "A node cannot load the discovery document or the signing keys of an OpenID Connect \
+            issuer. The node uses the keys that it has for 24 hours, and existing credentials keep \
+            working.",
+        action: "Start the issuer, or correct its entry in `oidc.issuers` and restart the node.";
     PackingStalled = "PACKING_STALLED", Warning,
         meaning: "A node has failed to pack small objects in three consecutive scans. The objects \
             stay readable, but they remain replicated and take more space.",

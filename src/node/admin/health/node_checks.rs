@@ -6,7 +6,7 @@ use crate::catalog::ClassFault;
 use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict};
 use crate::node::admin::status::name_of;
 use crate::node::start::Node;
-use crate::node::vault;
+use crate::node::{federation, vault};
 use crate::types::counted;
 
 use super::codes::HealthCode;
@@ -46,6 +46,7 @@ impl Node {
         findings.extend(duplicate_node_finding(peers));
         findings.extend(self.certificate_finding());
         findings.extend(vault::findings(peers));
+        findings.extend(federation::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
         findings.extend(packing_finding(peers));

@@ -1,0 +1,44 @@
+//! TCP and TLS connections to the LDAP server.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use async_trait::async_trait;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use crate::client::Trust;
+use crate::federation::ldap::{LdapConnector, LdapStream};
+use crate::node::config::HostPort;
+
+/// The production implementation of [`LdapConnector`].
+pub(super) struct TcpConnector {
+    address: HostPort,
+    /// The name that the server's certificate must contain.
+    name: ServerName<'static>,
+    tls: TlsConnector,
+}
+
+impl TcpConnector {
+    /// Creates a connector. It fails if the trusted certificates cannot be loaded.
+    pub(super) fn new(address: HostPort, trust: &Trust) -> anyhow::Result<Self> {
+        let name = ServerName::try_from(address.host.clone())
+            .with_context(|| format!("'{}' is not a valid host name", address.host))?;
+        Ok(Self { address, name, tls: TlsConnector::from(Arc::new(trust.tls_config()?)) })
+    }
+}
+
+#[async_trait]
+impl LdapConnector for TcpConnector {
+    async fn connect(&self) -> io::Result<Box<dyn LdapStream>> {
+        let stream = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
+    }
+
+    async fn encrypt(&self, stream: Box<dyn LdapStream>) -> io::Result<Box<dyn LdapStream>> {
+        Ok(Box::new(self.tls.connect(self.name.clone(), stream).await?))
+    }
+}
