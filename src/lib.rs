@@ -44,9 +44,10 @@ pub mod replication;
 pub mod blob;
 pub mod registry;
 
+mod audit;
 pub mod catalog;
-mod rate_limit;
 mod federation;
+mod rate_limit;
 pub mod topology;
 
 pub mod admin;

@@ -28,6 +28,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("replication", 5),
     ("blob", 6),
     ("registry", 6),
+    ("audit", 7),
     ("catalog", 7),
     ("rate_limit", 7),
     ("federation", 7),

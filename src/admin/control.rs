@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use crate::registry::settings::AccessLogging;
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 use super::api::{
@@ -68,6 +69,11 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Returns the operations on rate limits, or `None` if this node does not support them.
     fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
+        None
+    }
+
+    /// Returns the server access logging setting of the bucket with this name.
+    fn bucket_logging(&self, _name: &str) -> Option<AccessLogging> {
         None
     }
 

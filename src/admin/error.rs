@@ -85,6 +85,9 @@ impl std::error::Error for AdminError {}
 
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
+        if let Ok(serde_json::Value::String(code)) = serde_json::to_value(self.code) {
+            crate::audit::error(code);
+        }
         let status = self.code.status();
         let mut response = (status, Json(self)).into_response();
         if status == StatusCode::UNAUTHORIZED {

@@ -10,7 +10,7 @@ use axum::routing::patch;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
-use crate::registry::settings::{RateLimits, RateLimitsChange};
+use crate::registry::settings::{AccessLogging, RateLimits, RateLimitsChange};
 
 use super::api::{BucketInfo, KeyInfo};
 use super::control::ClusterControl;
@@ -48,6 +48,9 @@ pub struct BucketReport {
     /// The bucket's rate limits.
     #[serde(default)]
     pub rate_limits: RateLimits,
+    /// The destination of the bucket's server access logs; `null` if logging is disabled.
+    #[serde(default)]
+    pub logging: Option<AccessLogging>,
 }
 
 /// The operations on rate limits. The node implements this trait.
@@ -89,7 +92,9 @@ impl BucketSummary {
 
 impl BucketReport {
     pub(super) fn new(control: &dyn ClusterControl, details: BucketDetails) -> Self {
-        Self { rate_limits: bucket_limits(control, &details.bucket.name), details }
+        let name = &details.bucket.name;
+        let (rate_limits, logging) = (bucket_limits(control, name), control.bucket_logging(name));
+        Self { details, rate_limits, logging }
     }
 }
 

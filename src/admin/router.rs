@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Path, Query, Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::extract::{MatchedPath, Path, Query, Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, patch, post};
 use axum::{Json, Router};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use ring::digest::{SHA256, digest};
 
+use crate::audit::{self, Api};
 use crate::env::metrics;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 
@@ -114,12 +115,24 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/health/cluster", get(cluster_health))
+        .route_layer(from_fn(omit_from_audit_log))
         .merge(authenticated)
         .with_state(control)
 }
 
+async fn omit_from_audit_log(request: Request, next: Next) -> Response {
+    audit::omit();
+    next.run(request).await
+}
+
 async fn require_token(State(token): State<AdminToken>, request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>();
+    audit::note(|event| {
+        event.api = Api::Admin;
+        event.operation = route.map(|route| format!("{} {}", request.method(), route.as_str()));
+    });
     if token.matches(request.headers()) {
+        audit::operator();
         return next.run(request).await;
     }
     AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or invalid")
@@ -249,7 +262,9 @@ async fn create_bucket(
     State(control): Control,
     request: Result<Json<CreateBucketRequest>, JsonRejection>,
 ) -> Result<Response, AdminError> {
-    let created = control.create_bucket(parse_body(request)?).await?;
+    let request = parse_body(request)?;
+    audit::object(&request.name, "");
+    let created = control.create_bucket(request).await?;
     Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 
@@ -340,6 +355,7 @@ async fn create_key(
         return Err(invalid("access_key_id and secret_access_key must be set together"));
     }
     let created = control.create_key(request).await?;
+    audit::issued_key(&created.access_key_id);
     Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 

@@ -7,7 +7,9 @@ use crate::admin::{
     SetBucketRequest,
 };
 use crate::client::encode_component;
-use crate::registry::settings::{KvMode, RateLimits, StorageAmount, StorageClass};
+use crate::registry::settings::{
+    AccessLogging, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
+};
 use crate::replication::Level;
 use crate::types::{ByteCount, counted};
 
@@ -144,11 +146,12 @@ pub(super) async fn run(
         }
         BucketCommand::Info { name } => {
             let report: BucketReport = admin.get(&path(&name)).await?;
-            Report::formatted(output, &report, |BucketReport { details, rate_limits }| {
+            Report::formatted(output, &report, |BucketReport { details, rate_limits, logging }| {
                 let BucketDetails { bucket, redundancy } = details;
                 let survival =
                     redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
-                render_bucket(bucket, rate_limits) + &survival.unwrap_or_default()
+                let logging = logging.as_ref().map(render_logging).unwrap_or_default();
+                render_bucket(bucket, rate_limits) + &logging + &survival.unwrap_or_default()
             })
         }
         BucketCommand::Set { name, level, class, quota, rate_limits } => {
@@ -271,6 +274,18 @@ pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> St
         false => String::new(),
     };
     format!("Bucket {}\n{}{usage}{uploads}{grants}{next}", bucket.name, lines.concat())
+}
+
+/// Renders the line about server access logs. The prefix is escaped, because the bucket's owner
+/// chose it.
+fn render_logging(logging: &AccessLogging) -> String {
+    let format = match logging.key_format {
+        None | Some(LogKeyFormat::Simple) => "",
+        Some(LogKeyFormat::PartitionedByEventTime) => ", partitioned by event time",
+        Some(LogKeyFormat::PartitionedByDeliveryTime) => ", partitioned by delivery time",
+    };
+    let (target, prefix) = (logging.target_bucket.as_str(), logging.target_prefix.escape_debug());
+    format!("  {:<13} to s3://{target}/{prefix}{format}\n", "Access logs")
 }
 
 /// Renders the lines about packed objects, which are empty if the bucket has nothing to pack.

@@ -67,6 +67,7 @@ impl ConsoleError {
 
 impl IntoResponse for ConsoleError {
     fn into_response(self) -> Response {
+        crate::audit::error(self.code());
         let body =
             json!({ "code": self.code(), "message": self.to_string(), "next": self.remedy() });
         (self.status(), Json(body)).into_response()

@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt as _;
 
+use crate::audit::{self, Api as AuditedApi};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
 
@@ -106,6 +107,7 @@ impl Console {
 
     /// Handles one request. Errors are returned as HTTP responses.
     pub async fn handle(self, request: Request) -> Response {
+        audit::via_console();
         self.0.oneshot(request).await.unwrap_or_else(|never| match never {})
     }
 }
@@ -212,6 +214,7 @@ async fn sign_in(
     State(state): State<Arc<ConsoleState>>,
     request: Result<Json<SignInRequest>, JsonRejection>,
 ) -> Result<Response, ConsoleError> {
+    audit::operation(AuditedApi::Console, "SignIn");
     let Json(request) = request.map_err(|_| {
         ConsoleError::Invalid(
             "invalid sign-in request: send a JSON object with either token, or access_key_id and \
@@ -240,6 +243,7 @@ async fn describe(
 }
 
 async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
+    audit::operation(AuditedApi::Console, "SignOut");
     if let Some(token) = token(&headers) {
         state.sessions.remove(token);
     }

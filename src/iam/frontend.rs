@@ -10,6 +10,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tracing::Instrument as _;
 
+use crate::audit::{self, Api};
 use crate::auth::{Authenticator, RequestParts, bucket_of_host};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
@@ -120,6 +121,7 @@ impl IamFrontend {
                 xml::response(StatusCode::OK, &format!("{name}Response"), namespace, contents)
             }
             Err(error) => {
+                audit::error(error.code.text());
                 xml::response(error.code.status(), "ErrorResponse", namespace, error.to_xml(&id))
             }
         };
@@ -134,12 +136,15 @@ impl IamFrontend {
         &self,
         request: Request<Body>,
     ) -> (Option<&'static Operation>, Result<Xml, QueryError>) {
+        audit::note(|event| event.api = Api::Iam);
         let received = match self.receive(request).await {
             Ok(received) => received,
             Err(error) => return (None, Err(error)),
         };
         match Operation::find(&received.params) {
             Ok(operation) => {
+                let api = if operation.service == Service::Sts { Api::Sts } else { Api::Iam };
+                audit::operation(api, operation.name);
                 (Some(operation), dispatch::run(&self.shared, operation, &received).await)
             }
             Err(error) => (None, Err(error)),

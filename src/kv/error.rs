@@ -115,6 +115,10 @@ impl KvError {
 
 impl From<AuthError> for KvError {
     fn from(error: AuthError) -> Self {
+        let key = error.details.iter().find(|(name, _)| *name == "AWSAccessKeyId");
+        if let Some((_, id)) = key.filter(|_| error.code == AuthCode::SignatureDoesNotMatch) {
+            crate::audit::claimed_key(id);
+        }
         let kind = match error.code {
             AuthCode::InvalidAccessKeyId
             | AuthCode::SignatureDoesNotMatch

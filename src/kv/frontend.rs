@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
 use tracing::Instrument as _;
 
+use crate::audit::{self, Api};
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
 use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
@@ -140,6 +141,8 @@ impl KvFrontend {
             Err(error) => return ("refused", Err(error)),
         };
         let operation = route.operation;
+        audit::operation(Api::Kv, operation.name());
+        audit::object(&route.bucket, &route.key);
         if operation == Operation::Document {
             return (operation.name(), Ok(openapi::document()));
         }

@@ -99,6 +99,7 @@ pub(super) struct ErrorDocument<'a> {
 
 /// Converts an error into a response. The response to a HEAD request has no body.
 pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> KvResponse {
+    crate::audit::error(error.kind.text());
     let status = error.kind.status();
     let siblings = error.readable.iter().map(SiblingDocument::of).collect();
     let document =

@@ -48,6 +48,8 @@ pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
 /// The node's count of objects that would not survive the loss of a zone. Releases that cannot
 /// re-encode objects do not publish this fact.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
+/// The fault of the node's audit log, as a verb phrase. The value is empty if there is no fault.
+pub const AUDIT_FAULT: &str = "audit_fault";
 /// The name of a bucket in which the node's packer keeps failing. Otherwise, the value is empty.
 pub const PACKING_STALLED: &str = "packing_stalled";
 /// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a cluster plan waits for the node's

@@ -11,6 +11,7 @@ pub mod config;
 
 mod addresses;
 mod admin;
+mod audit;
 mod certificates;
 mod console;
 mod discovery;
@@ -19,6 +20,7 @@ mod disks;
 mod federation;
 mod full_disk_detector;
 mod layout_overrides;
+mod listeners;
 mod memory;
 mod metrics;
 mod minio_volume;

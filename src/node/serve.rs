@@ -1,27 +1,25 @@
 //! The lifecycle of a production node, from its configuration to its graceful shutdown, with the
 //! real clock, disks and network.
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use axum::body::Body;
 use futures_util::FutureExt;
-use http::{Request, Response};
 use prometheus::IntGauge;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::admin::routes;
+use crate::audit::Recorder;
 use crate::blob::BlobRepairSettings;
 use crate::catalog::{CatalogLimits, GcSettings};
 use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::federation::Federation;
-use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
+use crate::http::{Environment, Limits, Proxies, Server, Tls, router};
 use crate::iam::{IamConfig, IamFrontend};
 use crate::kv::{KvConfig, KvFrontend};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
@@ -38,11 +36,13 @@ use crate::types::{ByteCount, Zone};
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
+use super::audit::RequestLogs;
 use super::certificates;
 use super::config::{Config, GeneratedSettings, InitialResources};
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
 use super::layout_overrides::warn_about_overrides;
+use super::listeners::HttpListeners;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
 use super::preflight::check_ports_and_directory;
@@ -120,6 +120,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
 struct RunningNode {
     node: Arc<Node>,
     servers: Vec<Server>,
+    logs: RequestLogs,
     transport: Arc<QuicTransport>,
     gossip: Arc<ChitchatGossip>,
 }
@@ -169,8 +170,9 @@ impl RunningNode {
         configure_background_work(&config, &node)?;
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
-        let servers =
-            listen(&config, &admin_backend, certificate.as_ref(), connection_limit).await?;
+        let logs = RequestLogs::start(&config, &node).await?;
+        let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
+        let servers = listen(&config, &admin_backend, tls, connection_limit, recorder).await?;
         if let Some(certificate) = certificate.clone() {
             // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
@@ -185,14 +187,12 @@ impl RunningNode {
             .tasks
             .spawn("beginning", admin_backend.provision(provisioning).boxed())
             .detach();
-        let clock_and_tasks =
-            (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
-        let renewal_task =
-            certificates::watch_for_renewal(config, certificate, hangups, clock_and_tasks);
+        let seams = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
+        let renewal_task = certificates::watch_for_renewal(config, certificate, hangups, seams);
         node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
         let site = node.coordinator.site();
         tracing::info!(node = %site.node, boot = site.boot, "node started");
-        Ok(Self { node, servers, transport, gossip })
+        Ok(Self { node, servers, logs, transport, gossip })
     }
 
     /// Waits until the process receives a stop signal or a fatal fault occurs.
@@ -216,6 +216,7 @@ impl RunningNode {
         tracing::info!("shutdown started; waiting for in-flight requests");
         let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
         futures_util::future::join_all(stops).await;
+        self.logs.flush().await;
         self.node.stop().await;
         self.transport.close(Duration::from_secs(1)).await;
         tracing::info!("stopped");
@@ -445,6 +446,7 @@ async fn listen(
     admin_backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
     connection_limit: usize,
+    recorder: Recorder,
 ) -> anyhow::Result<Vec<Server>> {
     let node_environment = &admin_backend.node.seams;
     let (clock, tasks) = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
@@ -456,7 +458,7 @@ async fn listen(
     let admin_connections = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
     let client_connections = Arc::new(Semaphore::new(connection_limit - admin_connections));
     let environment = Environment { clock, tasks, connections: client_connections };
-    let mut listeners = HttpListeners { environment, limits, servers: Vec::new() };
+    let mut listeners = HttpListeners { environment, limits, recorder, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
@@ -542,30 +544,4 @@ async fn open_client_ports(
         listeners.open("kv.tls", address, Some(tls.clone()), kv).await?;
     }
     Ok(Api::new(s3))
-}
-
-/// The HTTP listeners of a node.
-struct HttpListeners {
-    environment: Environment,
-    limits: Limits,
-    servers: Vec<Server>,
-}
-
-impl HttpListeners {
-    /// Binds a listener and starts serving `service` on it.
-    async fn open<S, F>(
-        &mut self,
-        name: &'static str,
-        address: SocketAddr,
-        tls: Option<Tls>,
-        service: S,
-    ) -> anyhow::Result<()>
-    where
-        S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
-        F: Future<Output = Response<Body>> + Send + 'static,
-    {
-        let port = Listener::bind(name, address, self.limits, tls).await?;
-        self.servers.push(port.serve(self.environment.clone(), service));
-        Ok(())
-    }
 }

@@ -45,6 +45,9 @@ impl Registry {
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }
+        if matches!(change, SettingsChange::Logging(_)) {
+            self.require_access_logging()?;
+        }
         if let Some(feature) = change.needs_upgraded_members() {
             self.require_upgraded_members(feature)?;
         }

@@ -1,7 +1,7 @@
 //! In-memory view of the buckets and credentials on this node. It is updated with every committed
 //! change to their tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -39,6 +39,8 @@ struct Tables {
     /// State and epoch of each bucket, including deleted buckets.
     states: BTreeMap<BucketId, (BucketState, u64)>,
     names: BTreeMap<BucketId, String>,
+    /// Names of the buckets that have server access logging enabled.
+    logged: BTreeSet<String>,
     /// Credential rows by access key ID. The decrypted credential is `None` if the secret cannot be
     /// decrypted.
     credentials: BTreeMap<String, (CredentialRow, Option<Arc<Credential>>)>,
@@ -176,6 +178,11 @@ impl RegistryCache {
         let cached =
             tables.buckets.get(name).filter(|cached| cached.row.state != BucketState::Deleted);
         cached.map(|cached| Arc::clone(&cached.record))
+    }
+
+    /// Returns whether any bucket has server access logging enabled.
+    pub(super) fn has_access_logging(&self) -> bool {
+        !self.tables.read().logged.is_empty()
     }
 
     /// Returns the names of the buckets whose rows satisfy `predicate`.
@@ -343,6 +350,11 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
     }
     tables.states.insert(row.id, (row.state, row.epoch));
     tables.names.insert(row.id, name.clone());
+    if row.state != BucketState::Deleted && row.settings.logging.is_some() {
+        tables.logged.insert(name.clone());
+    } else {
+        tables.logged.remove(&name);
+    }
     let record = Arc::new(row.record());
     tables.buckets.insert(name, CachedBucket { row, record });
 }

@@ -9,6 +9,7 @@
 //! 4. A node authorizes requests from its local replica, unless that replica is staler than the
 //!    operator allows.
 
+mod access_logging;
 mod bucket_settings;
 mod bucket_view;
 mod buckets;

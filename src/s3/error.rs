@@ -90,6 +90,8 @@ codes! {
     InvalidRequest "InvalidRequest" 400 "Invalid request.";
     InvalidRetentionPeriod "InvalidRetentionPeriod" 400
         "Default retention period must be a positive integer value.";
+    InvalidLoggingTarget "InvalidTargetBucketForLogging" 400
+        "The target bucket for logging does not exist, or is not owned by the owner of the source bucket.";
     InvalidStorageClass "InvalidStorageClass" 400 "The storage class you specified is not valid";
     InvalidTag "InvalidTag" 400 "The tag provided was not a valid tag.";
     InvalidToken "InvalidToken" 400 "The provided token is malformed or otherwise invalid.";

@@ -21,6 +21,7 @@ use super::access::attributes::RequestAttributes;
 use super::access::authorize::authorize;
 use super::access::caller::Caller;
 use super::admission::Admission;
+use super::audit_notes;
 use super::body::{BodyExpectations, BodyKind, UnreadBody};
 use super::call::{Call, FrontendState};
 use super::dates;
@@ -44,7 +45,7 @@ const FORM_FIELDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The region reported when none is configured. Quorate also follows the special cases that AWS has
 /// for this region.
-const DEFAULT_REGION: &str = "us-east-1";
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
 
 /// The configuration and dependencies of the S3 frontend.
 #[derive(Clone)]
@@ -124,7 +125,7 @@ impl S3Frontend {
         let method = parts.method.clone();
         let resource = parts.uri.path().to_owned();
         let peer = parts.extensions.get::<Peer>().copied();
-        let parsed = self.parse(parts);
+        let parsed = self.parse(parts).inspect(audit_notes::request);
         let bucket = parsed.as_ref().ok().and_then(|it| it.bucket.clone()).unwrap_or_default();
         let cors_request = parsed.as_ref().ok().and_then(cors::CrossOriginRequest::from_request);
         let is_region_probe = parsed.as_ref().is_ok_and(is_head_of_bucket);
@@ -164,6 +165,7 @@ impl S3Frontend {
         }
         reply::set(&mut reply, "x-amz-request-id", &ids.request);
         reply::set(&mut reply, "x-amz-id-2", &ids.host);
+        audit_notes::reply(name, &reply);
         record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
         self.shared.limiter.delay_rejection(reply)
     }
@@ -288,7 +290,7 @@ impl S3Frontend {
                 )
             }
         };
-        let request = form.request(&form_request)?;
+        let request = form.request(&form_request).inspect(audit_notes::request)?;
         let mut admitted = self.authorize(request, (caller, peer), Payload::Unsigned, ids)?;
         admitted.expectations.sizes = sizes;
         admitted.form = Some(form);

@@ -10,6 +10,7 @@
 //!
 //! `features` and `xml` contain the protocol code that several operations share. `form` implements
 //! browser uploads, and `endpoints` serves the requests on the S3 port that are not S3 operations.
+//! `access_log` delivers server access logs, and `audit_notes` describes requests to the audit log.
 //! In this module, a *document* is an XML or JSON body, as opposed to object data.
 //!
 //! # Invariants
@@ -29,7 +30,9 @@
 //! with an internal CRC32C.
 
 mod access;
+mod access_log;
 mod admission;
+mod audit_notes;
 mod body;
 mod call;
 mod endpoints;
@@ -47,6 +50,7 @@ mod xml;
 
 use crate::auth::{dates, percent};
 
+pub(crate) use access_log::{AccessLog, AccessLogConfig};
 pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
 pub use frontend::{S3Config, S3Frontend};

@@ -114,6 +114,10 @@ operations! {
     PutBucketOwnershipControls(ownership_controls);
     /// DELETE /bucket?ownershipControls
     DeleteBucketOwnershipControls(ownership_controls);
+    /// GET /bucket?logging
+    GetBucketLogging(bucket_logging);
+    /// PUT /bucket?logging
+    PutBucketLogging(bucket_logging);
     /// GET /bucket?versioning
     GetBucketVersioning(versioning);
     /// PUT /bucket?versioning

@@ -124,6 +124,32 @@ const encryption = {
     { label: 'Customer-provided keys (SSE-C)', path: 'Rules.0.BlockedEncryptionTypes.EncryptionType.0', options: orNone([{ value: 'NONE', label: 'allowed' }, { value: 'SSE-C', label: 'blocked' }], 'not set (allowed)') }],
 };
 
+const PARTITIONS = [{ value: 'EventTime', label: 'by event time' }, { value: 'DeliveryTime', label: 'by delivery time' }];
+const loggingStatus = ofS3({ resource: 'logging', root: 'BucketLoggingStatus', put: 'put-bucket-logging', flag: '--bucket-logging-status' });
+
+/** Returns the complete document. S3 requires a prefix, and it accepts only one key format. */
+function loggingDocument({ LoggingEnabled: enabled, ...others }) {
+  if (!enabled) return others;
+  const { SimplePrefix: simple, ...formats } = enabled.TargetObjectKeyFormat ?? {};
+  if (simple !== undefined && !formats.PartitionedPrefix) formats.SimplePrefix = {};
+  return { ...others, LoggingEnabled: { TargetPrefix: '', ...enabled, TargetObjectKeyFormat: Object.keys(formats).length ? formats : undefined } };
+}
+
+const logging = {
+  title: 'Server access logging',
+  about: 'Server access logging records the requests to this bucket as objects in another bucket of the same account. The policy of that bucket must allow s3:PutObject to the service principal logging.s3.amazonaws.com.',
+  load: (bucket) => loggingStatus.load(bucket).then((found) => (found?.LoggingEnabled ? loggingDocument(found) : null)),
+  save: (bucket, content) => loggingStatus.save(bucket, loggingDocument(content)),
+  line: (bucket, content) => loggingStatus.line(bucket, loggingDocument(content)),
+  remove: (bucket) => loggingStatus.save(bucket, {}),
+  removeLine: (bucket) => loggingStatus.line(bucket, {}),
+  isEmpty: ({ LoggingEnabled: enabled }) => !enabled?.TargetBucket && !enabled?.TargetPrefix,
+  fields: () => [
+    { label: 'Target bucket', path: 'LoggingEnabled.TargetBucket' },
+    { label: 'Target prefix', path: 'LoggingEnabled.TargetPrefix', placeholder: 'logs/' },
+    { label: 'Partition the keys', path: 'LoggingEnabled.TargetObjectKeyFormat.PartitionedPrefix.PartitionDateSource', options: orNone(PARTITIONS, 'no') }],
+};
+
 const tags = {
   title: 'Tags', about: 'Tags are key-value pairs that help you organize buckets.',
   ...ofS3({ resource: 'tagging', root: 'Tagging', put: 'put-bucket-tagging', flag: '--tagging', remove: 'delete-bucket-tagging' }),
@@ -131,4 +157,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, lifecycle, encryption, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, lifecycle, encryption, logging, tags };

@@ -6,6 +6,7 @@ import { actions, badge, button, card, command, field, note, problem, toast } fr
 
 const words = (text) => text.split(',').map((it) => it.trim()).filter(Boolean);
 const listed = (value) => [value ?? []].flat().join(', ');
+const principalKind = (name) => (name.endsWith('.amazonaws.com') ? 'Service' : 'AWS');
 
 /** For each kind of field: its input's type, what it shows of a value, and the value of what was typed. */
 const KINDS = {
@@ -15,8 +16,8 @@ const KINDS = {
   truth: { type: 'checkbox', show: Boolean, read: (input) => input.checked },
   list: { show: listed, read: (input) => (words(input.value).length ? words(input.value) : undefined) },
   principal: {
-    show: (value) => listed(value?.AWS ?? value),
-    read: ({ value }) => (value.trim() === '*' ? '*' : words(value).length ? { AWS: words(value) } : undefined),
+    show: (value) => (value?.Service ? listed([value.AWS ?? [], value.Service].flat()) : listed(value?.AWS ?? value)),
+    read: ({ value }) => (value.trim() === '*' ? '*' : words(value).length ? { ...Object.groupBy(words(value), principalKind) } : undefined),
   },
 };
 

@@ -66,6 +66,7 @@ async function generalCard(bucket, changed) {
     'To pack': amount(told?.packing?.pending),
     'Packing waits': told?.packing?.wait_reason,
     Quota: quota(bucket.quota),
+    'Access logs': told?.logging ? `s3://${told.logging.target_bucket}/${told.logging.target_prefix}` : undefined,
     'Rate limits': rateLimits(bucket.rate_limits),
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),

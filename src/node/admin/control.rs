@@ -28,7 +28,7 @@ use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
 use crate::node::secrets::Secrets;
 use crate::node::start::Node;
-use crate::registry::settings::{BucketSettings, Rights, SettingsChange};
+use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange};
 use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
@@ -301,6 +301,10 @@ impl ClusterControl for AdminBackend {
 
     fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
         Some(self)
+    }
+
+    fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
+        self.node.directory.bucket(name)?.settings.logging.clone()
     }
 
     fn traffic(&self) -> TrafficReport {

@@ -54,6 +54,7 @@ impl Config {
         faults.0.extend(self.oidc.faults());
         faults.0.extend(self.ldap.faults());
         faults.0.extend(self.packing.faults());
+        faults.0.extend(self.audit.faults());
         match faults.0.is_empty() {
             true => Ok(()),
             false => Err(ConfigError::Unusable(faults.0)),

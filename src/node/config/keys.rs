@@ -4,6 +4,7 @@
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
+use super::audit::Audit;
 use super::classes::Classes;
 use super::index::Index;
 use super::ldap::Ldap;
@@ -39,6 +40,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
         "repair" => fields_of::<Repair>(),
         "limits" => fields_of::<Limits>(),
         "log" => fields_of::<Log>(),
+        "audit" => fields_of::<Audit>(),
         _ => return None,
     })
 }

@@ -126,10 +126,12 @@ impl Config {
         read_secret("oidc", "console_client_secret", &mut oidc.console_client_secret, client_file)?;
         let password_file = ldap.bind_password_file.as_deref();
         read_secret("ldap", "bind_password", &mut ldap.bind_password, password_file)?;
-        let Self { cluster, admin, vault, .. } = self;
+        let Self { audit, cluster, admin, vault, .. } = self;
         read_secret("cluster", "secret", &mut cluster.secret, cluster.secret_file.as_deref())?;
         let previous_file = cluster.previous_secret_file.as_deref();
         read_secret("cluster", "previous_secret", &mut cluster.previous_secret, previous_file)?;
+        let file = audit.webhook_authorization_file.as_deref();
+        read_secret("audit", "webhook_authorization", &mut audit.webhook_authorization, file)?;
         read_secret("vault", "token", &mut vault.token, vault.token_file.as_deref())?;
         read_secret("admin", "token", &mut admin.token, admin.token_file.as_deref())
     }

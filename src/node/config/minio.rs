@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use crate::membership::IDENTITY_FILE;
 use crate::types::{decode_text, trim_value};
 
+use super::minio_audit;
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
 /// The path of the migration guide, which error messages refer MinIO users to.
@@ -65,7 +66,7 @@ pub struct MinioError {
     reason: String,
 }
 
-fn rejected(variable: &str, reason: impl Into<String>) -> MinioError {
+pub(super) fn rejected(variable: &str, reason: impl Into<String>) -> MinioError {
     MinioError { variable: variable.to_owned(), reason: reason.into() }
 }
 
@@ -91,7 +92,8 @@ impl MinioVariables {
     /// Checks that no variable requests a storage feature that Quorate does not provide.
     ///
     /// # Errors
-    /// Returns a [`MinioError`] that names all variables of the first unsupported feature.
+    /// Returns a [`MinioError`] that names all variables of the first unsupported feature, or the
+    /// variable of an audit webhook that cannot be used.
     pub fn check(&self) -> Result<(), MinioError> {
         for (patterns, remedy) in UNSUPPORTED {
             let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
@@ -102,7 +104,7 @@ impl MinioVariables {
                 return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
             }
         }
-        Ok(())
+        minio_audit::translate(&self.0).map(drop)
     }
 
     /// Returns whether every new object must be encrypted.
@@ -121,7 +123,9 @@ impl MinioVariables {
     #[must_use]
     pub fn defaults(&self) -> Vec<(String, String)> {
         let domains = self.0.get(DOMAIN).cloned();
-        domains.map(|it| ("QUORATE_S3__ROOT_DOMAINS".to_owned(), it)).into_iter().collect()
+        let domains = domains.map(|it| ("QUORATE_S3__ROOT_DOMAINS".to_owned(), it));
+        // `check` reports the error before a node starts.
+        domains.into_iter().chain(minio_audit::translate(&self.0).unwrap_or_default()).collect()
     }
 
     /// Returns the data directory to use. `chosen` is the directory that the node would use without
@@ -172,7 +176,7 @@ fn enables_feature(name: &str, value: &str) -> bool {
     }
 }
 
-fn parse_switch(value: &str) -> Option<bool> {
+pub(super) fn parse_switch(value: &str) -> Option<bool> {
     match trim_value(value).to_ascii_lowercase().as_str() {
         "on" | "true" | "t" | "1" | "enabled" => Some(true),
         "off" | "false" | "f" | "0" | "disabled" => Some(false),
@@ -221,6 +225,7 @@ pub fn ignored_minio_variables(names: impl Iterator<Item = String>) -> Vec<Strin
         CREDENTIAL_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
             || VOLUMES.contains(&name)
             || SUPPORTED.contains(&name)
+            || minio_audit::is_supported(name)
     };
     names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
 }

@@ -9,6 +9,7 @@
 //!
 //! Each component receives only the section that it needs.
 
+mod audit;
 mod check;
 mod classes;
 mod disks;
@@ -19,6 +20,7 @@ mod keys;
 mod ldap;
 mod load;
 mod minio;
+mod minio_audit;
 mod normalized;
 mod oidc;
 mod packing;
@@ -30,6 +32,7 @@ mod variables;
 #[cfg(test)]
 mod tests;
 
+pub use audit::Audit;
 pub use check::Fault;
 pub use classes::Classes;
 pub use fileless::{FilelessMode, StartingUser};

@@ -17,8 +17,9 @@ impl Config {
     /// omitted.
     #[must_use]
     pub fn understood(&self) -> Vec<(&'static str, String)> {
-        let defaults = Self::default().settings();
-        self.settings().into_iter().filter(|setting| !defaults.contains(setting)).collect()
+        let all = |config: &Self| [config.settings(), config.audit.settings()].concat();
+        let defaults = all(&Self::default());
+        all(self).into_iter().filter(|setting| !defaults.contains(setting)).collect()
     }
 
     fn settings(&self) -> Vec<Setting> {

@@ -12,6 +12,7 @@ use crate::ring::PartitionCount;
 use crate::topology::HealingSettings;
 use crate::types::{ByteCount, Network};
 
+use super::audit::Audit;
 use super::classes::Classes;
 use super::index::Index;
 use super::ldap::Ldap;
@@ -59,6 +60,8 @@ pub struct Config {
     pub limits: Limits,
     /// Logging.
     pub log: Log,
+    /// The audit log and the delivery of S3 server access logs.
+    pub audit: Audit,
 }
 
 /// The `[node]` section: the node's identity and storage locations.

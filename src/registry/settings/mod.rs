@@ -14,6 +14,7 @@ mod cors;
 mod encryption;
 mod grants;
 pub mod lifecycle;
+mod logging;
 pub mod policy;
 mod quota;
 mod rate_limits;
@@ -34,6 +35,7 @@ pub use cors::{CorsRequest, CorsRule};
 pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
+pub use logging::{AccessLogging, LogKeyFormat};
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
@@ -89,6 +91,9 @@ pub struct BucketSettings {
     /// Limits on the bucket's requests and bytes per second.
     #[serde(skip_serializing_if = "is_default")]
     pub rate_limits: RateLimits,
+    /// Destination of the server access logs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logging: Option<AccessLogging>,
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
@@ -174,6 +179,8 @@ pub enum SettingsChange {
     Quota(Quota),
     /// Changes some of the rate limits.
     RateLimits(RateLimitsChange),
+    /// Replaces the destination of the server access logs.
+    Logging(Option<AccessLogging>),
     /// Grants permissions to an account.
     Grant(OwnerId, Rights),
     /// Revokes permissions from an account.
@@ -240,6 +247,7 @@ impl BucketSettings {
             SettingsChange::Encryption(encryption) => new.encryption = encryption,
             SettingsChange::Code(code) => drop(new.codes.insert(code)),
             SettingsChange::Quota(quota) => new.quota = quota,
+            SettingsChange::Logging(logging) => new.logging = logging,
             SettingsChange::RateLimits(change) => new.rate_limits = new.rate_limits.changed(change),
             SettingsChange::Grant(to, granted) => {
                 let rights = new.grants.entry(to).or_default();

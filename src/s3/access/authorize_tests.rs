@@ -94,6 +94,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("HEAD", "/bucket"),
     ("DELETE", "/bucket"),
     ("GET", "/bucket?location"),
+    ("GET", "/bucket?logging"),
+    ("PUT", "/bucket?logging"),
     ("GET", "/bucket?versioning"),
     ("PUT", "/bucket?versioning"),
     ("GET", "/bucket?object-lock"),

@@ -115,6 +115,7 @@ actions! {
     ListMultipartUploadParts "ListMultipartUploadParts" Key Write OfBucket(Permission::Write);
     PutBucketAcl "PutBucketAcl" Bucket Owner OfBucket(Permission::WriteAcp);
     PutBucketCors "PutBucketCORS" Bucket Owner Neither;
+    PutBucketLogging "PutBucketLogging" Bucket Owner Neither;
     PutBucketObjectLockConfiguration "PutBucketObjectLockConfiguration" Bucket Owner Neither;
     PutBucketOwnershipControls "PutBucketOwnershipControls" Bucket Owner Neither;
     PutBucketPolicy "PutBucketPolicy" Bucket Owner Neither;
@@ -236,6 +237,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutBucketOwnershipControls(_) | Operation::DeleteBucketOwnershipControls(_) => {
             Action::PutBucketOwnershipControls
         }
+        Operation::GetBucketLogging(_) => Action::GetBucketLogging,
+        Operation::PutBucketLogging(_) => Action::PutBucketLogging,
         Operation::GetBucketVersioning(_) => Action::GetBucketVersioning,
         Operation::PutBucketVersioning(_) => Action::PutBucketVersioning,
         Operation::GetObjectLockConfiguration(_) => Action::GetBucketObjectLockConfiguration,

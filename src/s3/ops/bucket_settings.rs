@@ -32,7 +32,6 @@ impl GetBucketSetting {
             "intelligent-tiering" => Action::GetIntelligentTieringConfiguration,
             "inventory" => Action::GetInventoryConfiguration,
             "location" => Action::GetBucketLocation,
-            "logging" => Action::GetBucketLogging,
             "metrics" => Action::GetMetricsConfiguration,
             "notification" => Action::GetBucketNotification,
             "replication" => Action::GetReplicationConfiguration,
@@ -60,7 +59,6 @@ impl GetBucketSetting {
                 xml
             }
             "notification" => Xml::document("NotificationConfiguration"),
-            "logging" => Xml::document("BucketLoggingStatus"),
             "accelerate" => Xml::document("AccelerateConfiguration"),
             "requestPayment" => {
                 let mut xml = Xml::document("RequestPaymentConfiguration");

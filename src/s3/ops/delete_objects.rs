@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
 
+use crate::audit::{self, DeletedKey, clipped};
 use crate::catalog::{DeletionRequest, DeletionResult, VersionId, WriteCondition};
 use crate::replication::ServiceLevel;
 use crate::s3::body::{UnreadBody, read_document};
@@ -54,6 +55,13 @@ pub(super) struct DeleteEntry {
     parse_error: Option<S3Error>,
 }
 
+impl DeleteEntry {
+    fn audited(&self) -> DeletedKey {
+        let version_id = self.version.map(|version| version.to_string());
+        DeletedKey { key: clipped(&self.key), version_id, error: None }
+    }
+}
+
 /// The result of deleting one entry.
 struct EntryResult {
     entry: DeleteEntry,
@@ -72,6 +80,8 @@ impl DeleteObjects {
         }
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let (entries, quiet) = parse(&document)?;
+        // The keys are noted first, because a client that disconnects cancels the operation.
+        audit::note(|event| event.objects = entries.iter().map(DeleteEntry::audited).collect());
         let is_authorized = |entry: &&DeleteEntry| {
             call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref()).is_ok()
         };
@@ -143,6 +153,11 @@ async fn delete_sequentially(
     let mut deleted = BTreeMap::new();
     for (position, entry) in entries {
         let result = try_delete(call, &entry).await;
+        audit::note(|event| {
+            if let (Some(object), Err(error)) = (event.objects.get_mut(position), &result) {
+                object.error = Some(error.code.text());
+            }
+        });
         deleted.insert(position, EntryResult { entry, result });
     }
     deleted

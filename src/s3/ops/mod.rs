@@ -11,6 +11,7 @@ pub(crate) mod bucket_acl;
 pub(crate) mod bucket_cors;
 pub(crate) mod bucket_encryption;
 pub(crate) mod bucket_lifecycle;
+pub(crate) mod bucket_logging;
 pub(crate) mod bucket_policy;
 pub(crate) mod bucket_settings;
 pub(crate) mod bucket_tagging;

@@ -12,6 +12,7 @@ use futures_util::stream;
 use http::{HeaderValue, Response, StatusCode, header};
 
 use crate::replication::ServiceLevel;
+use crate::s3::audit_notes;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -45,7 +46,7 @@ impl LateFailure {
         outcome: Outcome,
         render: impl FnOnce(Outcome) -> Bytes,
     ) -> Result<Bytes, S3Error> {
-        match outcome {
+        match outcome.inspect_err(audit_notes::error) {
             Err(error) if self == Self::Abort => {
                 tracing::info!(
                     code = error.code.text(),

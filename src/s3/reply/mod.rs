@@ -8,6 +8,7 @@ use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use crate::catalog::{Checksum, ChecksumKind};
 use crate::env::{Entropy, UnixMillis};
 use crate::replication::ServiceLevel;
+use crate::s3::audit_notes;
 use crate::s3::body;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
@@ -145,6 +146,7 @@ pub(crate) fn error_document(error: &S3Error, resource: &str, ids: &RequestIds) 
 
 /// Converts an error to a response. The response to a HEAD request has no body.
 pub(crate) fn error(error: &S3Error, method: &Method, resource: &str, ids: &RequestIds) -> Reply {
+    audit_notes::error(error);
     let status = error.status();
     let mut reply = match *method {
         Method::HEAD => empty(status),

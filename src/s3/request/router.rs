@@ -34,6 +34,8 @@ pub(crate) enum Route {
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
     DeleteBucketOwnershipControls,
+    GetBucketLogging,
+    PutBucketLogging,
     GetBucketVersioning,
     PutBucketVersioning,
     GetObjectLockConfiguration,
@@ -119,13 +121,12 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
 ];
 
 /// Bucket settings that can be read but not configured.
-pub(crate) const BUCKET_SETTINGS: [&str; 11] = [
+pub(crate) const BUCKET_SETTINGS: [&str; 10] = [
     "accelerate",
     "analytics",
     "intelligent-tiering",
     "inventory",
     "location",
-    "logging",
     "metrics",
     "notification",
     "replication",
@@ -230,6 +231,8 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "lifecycle") => Route::GetBucketLifecycleConfiguration,
         ("PUT", "lifecycle") => Route::PutBucketLifecycleConfiguration,
         ("DELETE", "lifecycle") => Route::DeleteBucketLifecycle,
+        ("GET", "logging") => Route::GetBucketLogging,
+        ("PUT", "logging") => Route::PutBucketLogging,
         ("GET", "versioning") => Route::GetBucketVersioning,
         ("PUT", "versioning") => Route::PutBucketVersioning,
         ("GET", "object-lock") => Route::GetObjectLockConfiguration,

@@ -46,6 +46,12 @@ macro_rules! health_codes {
 }
 
 health_codes! {
+    AuditLogIncomplete = "AUDIT_LOG_INCOMPLETE", Warning,
+        meaning: "A node has dropped lines of its audit log in the last 15 minutes, or has been \
+            unable to deliver them for 30 seconds. Requests are still served.",
+        action: "Repair the file or the webhook that the finding names. If the destination is only \
+            too slow, raise `audit.webhook_batch_size` or `audit.queue_size`. Dropped lines cannot \
+            be recovered.";
     BytesMissing = "BYTES_MISSING", Warning,
         meaning: "Some rows refer to object data that is not yet stored on all of their replicas.",
         action: "Start any node that is down. Repair then fetches the data; `quorate repair status` \

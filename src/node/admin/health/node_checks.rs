@@ -46,6 +46,7 @@ impl Node {
         findings.extend(duplicate_node_finding(peers));
         findings.extend(self.certificate_finding());
         findings.extend(vault::findings(peers));
+        findings.extend(crate::node::audit::findings(peers));
         findings.extend(federation::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));

@@ -1,0 +1,91 @@
+//! The functions with which a frontend describes the request that it is serving.
+//!
+//! The event is a task-local value, so a frontend does not pass it around. Each function does
+//! nothing if the request is not being recorded, or if it is called from a spawned task.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::event::{Api, Event, Identity, clipped};
+
+/// The `type` of a caller that presented the admin token.
+const OPERATOR: &str = "operator";
+
+/// An event that is still being filled in.
+pub(super) type OpenEvent = Arc<Mutex<Event>>;
+
+tokio::task_local! {
+    /// The event of the request that the current task is serving.
+    pub(super) static CURRENT: OpenEvent;
+}
+
+/// Calls `change` with the current event, if there is one. `change` must not call the other
+/// functions of this module, because the event is locked.
+pub(crate) fn note(change: impl FnOnce(&mut Event)) {
+    // The only possible error is that the request is not being recorded.
+    CURRENT.try_with(|event| change(&mut event.lock())).unwrap_or_default();
+}
+
+/// Records the API and the name of the operation.
+pub(crate) fn operation(api: Api, name: &str) {
+    note(|event| (event.api, event.operation) = (api, Some(clipped(name))));
+}
+
+/// Records the bucket and the key. An empty value counts as absent.
+pub(crate) fn object(bucket: &str, key: &str) {
+    let present = |text: &str| (!text.is_empty()).then(|| clipped(text));
+    note(|event| (event.bucket, event.key) = (present(bucket), present(key)));
+}
+
+/// Records the name or ARN of the entity on which the request acts. Only the first one is kept.
+pub(crate) fn resource(name: &str) {
+    note(|event| {
+        event.resource.get_or_insert_with(|| clipped(name));
+    });
+}
+
+/// Records the error code of the response.
+pub(crate) fn error(code: impl Into<Cow<'static, str>>) {
+    note(|event| event.error = Some(code.into()));
+}
+
+/// Records that the caller presented the admin token.
+pub(crate) fn operator() {
+    note(|event| event.identify(Identity { kind: OPERATOR, ..Identity::default() }));
+}
+
+/// Records the access key of a failed authentication. The key must exist, because an unknown ID may
+/// be a secret that was entered in the wrong field.
+pub(crate) fn claimed_key(access_key_id: &str) {
+    note(|event| event.claimed_access_key_id = Some(clipped(access_key_id)));
+}
+
+/// Records the ID of the access key or session that the request created.
+pub(crate) fn issued_key(access_key_id: &str) {
+    note(|event| event.issued_access_key_id = Some(clipped(access_key_id)));
+}
+
+/// Records that the console received the request. The API to which the console forwards the request
+/// then replaces the API and the operation.
+pub(crate) fn via_console() {
+    note(|event| (event.api, event.via) = (Api::Console, Some("console")));
+}
+
+/// Discards the event. Health checks and metrics scrapes use this function.
+pub(crate) fn omit() {
+    note(|event| event.is_omitted = true);
+}
+
+impl Event {
+    /// Records the caller. An operator remains the principal when the console signs a request on
+    /// the operator's behalf.
+    pub(super) fn identify(&mut self, identity: Identity) {
+        let is_operator = self.principal.as_ref().is_some_and(|it| it.kind == OPERATOR);
+        match is_operator && identity.kind != OPERATOR {
+            true => self.acting_as = Some(identity),
+            false => self.principal = Some(identity),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The HTTP listeners of a node. Every listener is opened here, so that the audit log sees every
+//! request.
+
+use std::future::Future;
+use std::net::SocketAddr;
+
+use axum::body::Body;
+use http::{Request, Response};
+
+use crate::audit::{Api, Recorder};
+use crate::http::{Environment, Limits, Listener, Server, Tls};
+
+/// The listeners that are open, and the settings for the next one.
+pub(super) struct HttpListeners {
+    pub(super) environment: Environment,
+    pub(super) limits: Limits,
+    pub(super) recorder: Recorder,
+    pub(super) servers: Vec<Server>,
+}
+
+impl HttpListeners {
+    /// Binds a listener and starts serving `service` on it.
+    pub(super) async fn open<S, F>(
+        &mut self,
+        name: &'static str,
+        address: SocketAddr,
+        tls: Option<Tls>,
+        service: S,
+    ) -> anyhow::Result<()>
+    where
+        S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Response<Body>> + Send + 'static,
+    {
+        let port = Listener::bind(name, address, self.limits, tls).await?;
+        let (recorder, api) = (self.recorder.clone(), api_of(name));
+        let recorded = move |request: Request<Body>| recorder.serve(api, request, &service);
+        self.servers.push(port.serve(self.environment.clone(), recorded));
+        Ok(())
+    }
+}
+
+/// Returns the API to which the requests of a listener belong by default.
+fn api_of(listener: &str) -> Api {
+    match listener.trim_end_matches(".tls") {
+        "kv" => Api::Kv,
+        "admin" => Api::Admin,
+        "console" => Api::Console,
+        "website" => Api::Website,
+        _ => Api::S3,
+    }
+}
