@@ -467,6 +467,34 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
         s3.get_bucket_cors(Bucket=bucket)
 
 
+def test_an_operator_sets_the_rate_limits_of_buckets_and_accounts(operator, cluster, bucket):
+    tab, name = operator, f"limited-{secrets.token_hex(4)}"
+    key = cluster.create_key(name)
+
+    def stored(kind, target):
+        return json.loads(cluster.nodes[0].cli(kind, "info", target, "-o", "json").stdout)["rate_limits"]
+
+    cluster.nodes[0].cli("bucket", "set", bucket, "--write-rate", "70", "--read-bandwidth", "3MiB")
+    tab.go(at("settings", bucket=bucket))
+    tab.sees("70 writes/s, 3 MiB/s read")
+    tab.follow("Rate limits")
+    tab.type("Read requests per second", "500")
+    tab.type("Write requests per second", "")
+    tab.press("Save")
+    tab.sees("Rate limits saved")
+    assert stored("bucket", bucket) == {"reads": 500, "read_bytes": 3 * MIB}
+
+    tab.follow("Access keys")
+    tab.press("Rate limits", within=tab.row("Access keys", name))
+    tab.type("Bytes written per second", "10")
+    tab.press("Save")
+    tab.sees("the minimum is 1 KiB/s")
+    tab.type("Bytes written per second", "1.5MiB")
+    tab.confirm("Save")
+    expect(tab.row("Access keys", name)).to_contain_text("1.5 MiB/s written")
+    assert stored("key", key[0]) == {"write_bytes": 3 * MIB // 2}
+
+
 def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, cluster, s3, bucket):
     tab, node, name = operator, cluster.nodes[0], f"app-{secrets.token_hex(3)}"
     keyboard = tab.page.keyboard

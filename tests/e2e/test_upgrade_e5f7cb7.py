@@ -90,6 +90,23 @@ def test_no_generation_is_retired_while_a_peer_runs_the_old_release(new_cluster)
 
 
 @needs_old_binary
+def test_rate_limits_are_rejected_while_a_peer_runs_the_old_release(new_cluster):
+    cluster = new_cluster(2, binary=OLD_BINARY)
+    upgraded, old = cluster.nodes
+    upgraded.s3().create_bucket(Bucket="limited")
+    upgrade(upgraded)
+    commands = [["bucket", "set", "limited", "--read-rate=5"], ["key", "set", cluster.key[0], "--read-rate=5"]]
+
+    for command in commands:
+        result = upgraded.cli(*command, check=False)
+        assert result.returncode == 1 and "does not support rate limits" in result.stderr, result
+
+    upgrade(old)
+    for command in commands:
+        until(lambda command=command: "5 reads/s" in upgraded.cli(*command, check=False).stdout, 30, upgraded.tail)
+
+
+@needs_old_binary
 def test_nodes_are_upgraded_one_at_a_time_under_load(new_cluster):
     cluster = new_cluster(stored.NODES, more_config=stored.CONFIG, binary=OLD_BINARY)
     names = stored.fill(cluster)
