@@ -36,7 +36,7 @@ CLUSTER := scripts/local-cluster.sh
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-metadata benchmark-placement \
+	benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -112,7 +112,7 @@ node-kill: ## Kill one local node with SIGKILL to simulate a crash (I=2)
 node-start: ## Restart one stopped local node (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain benchmark-tenants: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
@@ -146,6 +146,9 @@ benchmark-scale: release ## Measure the cost per request as a bucket grows (KEYS
 
 benchmark-strain: release ## Measure tombstones, slow clients, many buckets, hot objects, mixed sizes, high latency and rebalancing
 	benchmarks/strain-benchmark.py
+
+benchmark-tenants: release ## Measure a tenant's latency beside a flood, with and without rate limits, and the cost of session tokens
+	benchmarks/tenants.py $(TENANTS_ARGS)
 
 e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
