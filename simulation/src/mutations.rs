@@ -437,6 +437,18 @@ pub const TABLE: &[Entry] = &[
         "an overwritten object reappears",
     ),
     test(
+        Mutation::AppendAnyBase,
+        ("appends", "only_one_append_succeeds_at_each_offset"),
+        1,
+        "two appends at one offset are acknowledged",
+    ),
+    test(
+        Mutation::FreeSharedExtents,
+        ("appends", "extents_that_both_manifests_list_are_retained"),
+        1,
+        "an appended object becomes unreadable",
+    ),
+    test(
         Mutation::PackAnyLevel,
         ("packing", "only_strong_buckets_are_packed"),
         1,

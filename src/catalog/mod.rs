@@ -74,8 +74,9 @@ pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
 pub use object_record::PutReceipt;
 pub use objects::{
-    BodyPlacement, ByteStream, CurrentWrite, ExtentPlacement, KeyLocation, ListEntry, ListObjects,
-    ListPage, ObjectHistory, ObjectReader, ObjectSettingsChange, ReplicaContents,
+    AppendError, AppendTarget, BodyPlacement, ByteStream, CurrentWrite, ExtentPlacement,
+    KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory, ObjectReader,
+    ObjectSettingsChange, ReplicaContents,
 };
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,

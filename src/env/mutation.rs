@@ -193,6 +193,10 @@ mutations! {
     ShortExtentReplicated = "short-extent-replicated",
     /// A record takes the copy of a body even if it no longer references that body.
     SwapAnyBody = "swap-any-body",
+    /// An append commits even if the object has changed since the append read it.
+    AppendAnyBase = "append-any-base",
+    /// The extents of a replaced manifest are freed even if the current manifest lists them.
+    FreeSharedExtents = "free-shared-extents",
     /// Objects of buckets that are not strong are packed.
     PackAnyLevel = "pack-any-level",
     /// Records reference a pack before all of its fragments are stored.

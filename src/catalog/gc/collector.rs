@@ -41,6 +41,7 @@ use crate::catalog::rows::VersionName;
 use crate::catalog::service::ReplicationParams;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
 use crate::registry::settings::lifecycle::DAY;
@@ -51,6 +52,7 @@ use crate::types::ExtentId;
 
 use super::handle::GarbageCollector;
 use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, upload_id};
+use super::queued_manifests::{QueuedManifest, QueuedManifests};
 
 static PENDING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
@@ -154,15 +156,17 @@ struct CollectorState {
 }
 
 /// The due queue entries of one key.
-struct DueEntries {
-    object: ObjectName,
-    n: usize,
+pub(super) struct DueEntries {
+    pub(super) object: ObjectName,
+    pub(super) n: usize,
     /// The consistency level of the reference check, which determines whether all replicas must
     /// respond.
     level: Level,
     /// Whether an earlier replica in the preference list has had time to process the entries.
     is_late: bool,
-    rows: Vec<(Bytes, GcEntry, [u8; 16])>,
+    pub(super) rows: Vec<(Bytes, GcEntry, [u8; 16])>,
+    /// The manifests of the key that were queued after all of `rows`, oldest first.
+    pub(super) later_manifests: Vec<QueuedManifest>,
 }
 
 /// An extent that is freed if it turns out to be unreferenced.
@@ -317,12 +321,13 @@ impl GarbageCollector {
         // node could free extents that unreachable replicas still reference.
         let now = self.catalog.coordinator.site().time_of_day().0;
         let layout = self.catalog.coordinator.layout()?;
-        let mut due: Vec<DueEntries> = Vec::new();
+        let (mut due, mut manifests) = (Vec::<DueEntries>::new(), QueuedManifests::default());
         for (name, value) in rows {
             let Ok(row) = decode_format::<GcEntry>(&value) else {
                 tracing::error!("skipped a corrupt garbage collection entry");
                 continue;
             };
+            manifests.record(&name, &row);
             let wait = match row.kind {
                 GcEntryKind::Upload => upload_retention,
                 GcEntryKind::Completing => completing,
@@ -363,9 +368,11 @@ impl GarbageCollector {
                     level,
                     is_late: rank > 0,
                     rows: vec![entry],
+                    later_manifests: Vec::new(),
                 }),
             }
         }
+        manifests.assign(&mut due);
         Ok(due)
     }
 
@@ -424,12 +431,15 @@ impl GarbageCollector {
         let needs_manifests = |candidate: &Candidate| {
             candidate.role == ExtentRole::Manifest || !referenced.contains(&candidate.extent.id)
         };
-        if candidates.iter().any(|(_, _, candidate)| needs_manifests(candidate)) {
+        if candidates.iter().any(|(_, _, candidate)| needs_manifests(candidate))
+            && !is_planted(Mutation::FreeSharedExtents)
+        {
             for manifest in &references.manifests {
                 let extents = load_manifest(&self.catalog.blobs, manifest, due.n).await?;
                 referenced.extend(extents.iter().map(|extent| extent.id));
             }
         }
+        referenced.extend(self.extents_of_later_manifests(due).await?);
         self.free_manifest_contents(due, &candidates, &referenced).await?;
         for (key, row, candidate) in candidates {
             if !referenced.contains(&candidate.extent.id) {
@@ -469,7 +479,7 @@ impl GarbageCollector {
 
     /// Returns whether an extent is already freed. Checks the local row, or queries the extent's
     /// replicas if there is no local row and another node may have freed the extent.
-    async fn is_freed(
+    pub(super) async fn is_freed(
         &self,
         due: &DueEntries,
         candidate: &Candidate,

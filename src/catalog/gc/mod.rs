@@ -10,6 +10,7 @@ mod lifecycle;
 mod orphans;
 mod packs;
 mod queue;
+mod queued_manifests;
 mod stranded;
 mod transitions;
 

@@ -43,6 +43,15 @@ pub(in crate::catalog) struct StoredBody {
     pub(in crate::catalog) encryption: Option<Box<Encryption>>,
 }
 
+/// The treatment of a body that fits in one message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SmallBodies {
+    /// The body is stored inline or as one extent, depending on its size.
+    Store,
+    /// The body is returned as inline data regardless of its size, and the caller stores it.
+    Buffer,
+}
+
 /// The encryption state for a new body, or `None` for a plaintext body.
 #[derive(Default)]
 struct BodyCipher(Option<(Box<Encryption>, BodyKey)>);
@@ -127,6 +136,7 @@ impl Catalog {
         params: BlobWriteParams,
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
+        small_bodies: SmallBodies,
     ) -> Result<StoredBody, CatalogError> {
         let _body_permit =
             (!is_small_body(body.length())).then(|| self.bodies.try_acquire()).transpose()?;
@@ -147,7 +157,7 @@ impl Catalog {
         let verified = body.verify()?;
         let (size, body_cipher) = (buffer.len(), self.body_cipher(encryption)?);
         let data = body_cipher.whole(buffer.whole())?;
-        if self.is_inlined(size, &params) {
+        if small_bodies == SmallBodies::Buffer || self.is_inlined(size, &params) {
             let length = u32::try_from(data.len()).map_err(|_| CatalogError::Internal {
                 reason: "the inline body is too long".into(),
             })?;
@@ -160,7 +170,7 @@ impl Catalog {
     }
 
     /// Returns whether a body of `size` bytes is stored with its object record.
-    fn is_inlined(&self, size: usize, params: &BlobWriteParams) -> bool {
+    pub(super) fn is_inlined(&self, size: usize, params: &BlobWriteParams) -> bool {
         let is_widened = |layout: Arc<Layout>| {
             let shard = layout.splits().shard(&params.object.routing);
             shard.is_some_and(|shard| usize::from(shard.wanted_replicas) > params.n)

@@ -1,5 +1,6 @@
 //! Object operations: PUT, GET, listing and deletion, in both versioned and unversioned buckets.
 
+mod append;
 mod bodies;
 mod body_swap;
 mod change;
@@ -15,6 +16,7 @@ mod put;
 mod settings;
 mod transition;
 
+pub use append::{AppendError, AppendTarget};
 pub use get::{ByteStream, ObjectReader};
 pub use history::{CurrentWrite, ObjectHistory};
 pub use inspect::{

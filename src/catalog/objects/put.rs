@@ -23,6 +23,8 @@ use crate::registry::settings::StorageAmount;
 use crate::replication::Level;
 use crate::types::{Key, UploadId};
 
+use super::bodies::SmallBodies;
+
 impl Catalog {
     /// Stores an object if `condition` holds at the moment of the commit. On return, the object is
     /// durable on a quorum of its replicas. A condition that already fails is reported before the
@@ -52,7 +54,8 @@ impl Catalog {
         let class = object.class.unwrap_or(bucket.settings.class);
         let params = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
         let original = object.encryption.clone();
-        let mut stored = self.store_body(params, body, object.encryption).await?;
+        let mut stored =
+            self.store_body(params, body, object.encryption, SmallBodies::Store).await?;
         if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
             Box::pin(self.follow_rotation(bucket, &key, encryption, *original)).await;
         }

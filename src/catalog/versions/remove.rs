@@ -10,8 +10,8 @@ use crate::catalog::locks::Bypass;
 use crate::catalog::object_record::RecordUpdate;
 use crate::catalog::row_keys::{object_name, object_row, upload_row};
 use crate::catalog::rows::{
-    ObjectRow, UploadKind, UploadRow, UploadState, VersionContents, VersionId, VersionLocation,
-    VersionName, VersionRow, VersionState, without_data,
+    ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionContents, VersionId,
+    VersionLocation, VersionName, VersionRow, VersionState, without_data,
 };
 use crate::catalog::service::{Catalog, ReplicationParams};
 use crate::causality::HybridTime;
@@ -163,10 +163,12 @@ impl Catalog {
             self.finish_current_deletion(bucket, key).await?;
             return Ok(absent);
         };
-        if let Some(upload) = stored.object.as_ref().and_then(|object| object.upload) {
+        if let Some(object) = &stored.object
+            && let Some(upload) = object.upload
+        {
             // Mark the upload as completed first, so that a retried completion cannot recreate the
             // deleted version.
-            self.mark_upload_completed(bucket, key, upload, &stored).await?;
+            self.mark_upload_completed(bucket, key, upload, (object, stored.written)).await?;
         }
         self.write_version_tombstone(
             bucket,
@@ -228,29 +230,28 @@ impl Catalog {
         Ok(self.read_version_row(bucket, &version_row(bucket, key, name)).await?.is_some())
     }
 
-    /// Marks a version's upload as completed, in case the completing gateway crashed before doing
+    /// Marks an object's upload as completed, in case the completing gateway crashed before doing
     /// so.
-    async fn mark_upload_completed(
+    pub(in crate::catalog) async fn mark_upload_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        stored: &VersionContents,
+        (completed, written): (&StoredObject, HybridTime),
     ) -> Result<(), CatalogError> {
         let row = upload_row(bucket, key, upload);
         let found = self
             .read::<UploadRow>(&row, ReplicationParams::of(bucket), ReadDetail::Record)
             .await?
             .row;
-        let (Some(UploadKind::Upload { initiated, object, state }), Some(completed)) =
-            (found.map(|row| row.kind), &stored.object)
+        let Some(UploadKind::Upload { initiated, object, state }) = found.map(|row| row.kind)
         else {
             return Ok(());
         };
         if !matches!(state, UploadState::Open | UploadState::Completing { .. }) {
             return Ok(());
         }
-        let modified = UnixMillis(stored.written.millis());
+        let modified = UnixMillis(written.millis());
         let state = UploadState::Completed {
             metadata: Box::new(completed.clone()),
             modified,
