@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::registry::settings::AccessLogging;
+use crate::registry::settings::{AccessLogging, Website};
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 use super::api::{
@@ -74,6 +74,11 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Returns the server access logging setting of the bucket with this name.
     fn bucket_logging(&self, _name: &str) -> Option<AccessLogging> {
+        None
+    }
+
+    /// Returns the website configuration of the bucket with this name.
+    fn bucket_website(&self, _name: &str) -> Option<Website> {
         None
     }
 

@@ -10,7 +10,7 @@ use axum::routing::patch;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
-use crate::registry::settings::{AccessLogging, RateLimits, RateLimitsChange};
+use crate::registry::settings::{AccessLogging, RateLimits, RateLimitsChange, Website};
 
 use super::api::{BucketInfo, KeyInfo};
 use super::control::ClusterControl;
@@ -51,6 +51,9 @@ pub struct BucketReport {
     /// The destination of the bucket's server access logs; `null` if logging is disabled.
     #[serde(default)]
     pub logging: Option<AccessLogging>,
+    /// The bucket's static website configuration; `null` if the bucket is not a website.
+    #[serde(default)]
+    pub website: Option<Website>,
 }
 
 /// The operations on rate limits. The node implements this trait.
@@ -94,7 +97,8 @@ impl BucketReport {
     pub(super) fn new(control: &dyn ClusterControl, details: BucketDetails) -> Self {
         let name = &details.bucket.name;
         let (rate_limits, logging) = (bucket_limits(control, name), control.bucket_logging(name));
-        Self { details, rate_limits, logging }
+        let website = control.bucket_website(name);
+        Self { details, rate_limits, logging, website }
     }
 }
 

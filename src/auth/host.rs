@@ -44,7 +44,7 @@ pub(crate) fn bucket_domain_splits(host: &str) -> Vec<(String, String)> {
 
 /// Returns the host name in lower case, without the port and without a trailing dot (RFC 3986
 /// §3.2.2).
-fn normalize_host(host: &str) -> String {
+pub(crate) fn normalize_host(host: &str) -> String {
     let name = host.rsplit_once(':').map_or(host, |(name, port)| {
         if port.bytes().all(|byte| byte.is_ascii_digit()) { name } else { host }
     });

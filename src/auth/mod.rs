@@ -26,7 +26,7 @@ mod verify;
 
 pub(crate) use credential_scope::signed_region;
 pub(crate) use error::{AuthCode, AuthError};
-pub(crate) use host::{bucket_domain_splits, bucket_of_host, is_root_domain};
+pub(crate) use host::{bucket_domain_splits, bucket_of_host, is_root_domain, normalize_host};
 #[cfg(test)]
 pub(crate) use presigned_v2::SIGNED_PARAMETERS;
 pub(crate) use request_parts::{Query, RequestParts};

@@ -146,12 +146,15 @@ pub(super) async fn run(
         }
         BucketCommand::Info { name } => {
             let report: BucketReport = admin.get(&path(&name)).await?;
-            Report::formatted(output, &report, |BucketReport { details, rate_limits, logging }| {
+            Report::formatted(output, &report, |report| {
+                let BucketReport { details, rate_limits, logging, website } = report;
                 let BucketDetails { bucket, redundancy } = details;
                 let survival =
                     redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
                 let logging = logging.as_ref().map(render_logging).unwrap_or_default();
-                render_bucket(bucket, rate_limits) + &logging + &survival.unwrap_or_default()
+                let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
+                let settings = logging + &website.unwrap_or_default();
+                render_bucket(bucket, rate_limits) + &settings + &survival.unwrap_or_default()
             })
         }
         BucketCommand::Set { name, level, class, quota, rate_limits } => {

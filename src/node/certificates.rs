@@ -28,7 +28,10 @@ pub(super) fn open(config: &Config) -> Result<Option<Tls>, TlsError> {
 fn read(config: &Config) -> Result<Tls, TlsError> {
     match (&config.s3.tls_cert, &config.s3.tls_key) {
         (Some(certificate), Some(key)) => Tls::from_files(certificate, key),
-        _ => Tls::self_signed(&config.node.data_dir.join("tls"), &config.s3.root_domains),
+        _ => {
+            let domains = [&config.s3.root_domains[..], &config.website.root_domains[..]].concat();
+            Tls::self_signed(&config.node.data_dir.join("tls"), &domains)
+        }
     }
 }
 

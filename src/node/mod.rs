@@ -40,6 +40,7 @@ mod serve;
 mod sizes;
 mod start;
 mod vault;
+mod websites;
 mod workers;
 
 pub use preflight::preflight;

@@ -510,6 +510,7 @@ async fn open_client_ports(
         },
     );
     let rate_limiter = frontend.rate_limiter();
+    super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
     let iam = IamFrontend::new(
         node.catalog.clone(),
         IamConfig {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::membership::facts::IDENTITY_REVISION;
 use crate::replication::{Level, Outcome, TableId};
 use crate::types::BucketId;
 
@@ -39,6 +40,18 @@ impl Registry {
         bucket: &BucketRecord,
         change: SettingsChange,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        if let SettingsChange::Website(website) = &change
+            && let Some(older) = self.coordinator.member_below(IDENTITY_REVISION)?
+        {
+            // An older member cannot decode this change, but here there is nothing to remove.
+            if website.is_none() && bucket.settings.website.is_none() {
+                return Ok(Arc::new(bucket.clone()));
+            }
+            let reason = format!(
+                "node {older} runs a release that does not support websites; upgrade it first"
+            );
+            return Err(RegistryError::Unavailable { outcome: Outcome::None, reason });
+        }
         if change.is_unknown_to_old_releases() {
             self.require_setting_support()?;
         }

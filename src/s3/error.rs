@@ -56,6 +56,8 @@ codes! {
     OperationAborted "OperationAborted" 409
         "A conflicting conditional operation is currently in progress against this resource. Try again.";
     BucketNotEmpty "BucketNotEmpty" 409 "The bucket you tried to delete is not empty.";
+    EncryptionTypeMismatch "EncryptionTypeMismatch" 400
+        "The existing object was created with a different encryption type.";
     EntityTooLarge "EntityTooLarge" 400
         "Your proposed upload exceeds the maximum allowed object size.";
     EntityTooSmall "EntityTooSmall" 400
@@ -80,6 +82,8 @@ codes! {
         "The encryption request you specified is not valid. The valid value is AES256.";
     InvalidLocationConstraint "InvalidLocationConstraint" 400
         "The specified location constraint is not valid.";
+    InvalidObjectState "InvalidObjectState" 403
+        "Restore is not allowed for the object's current storage class.";
     InvalidPart "InvalidPart" 400
         "One or more of the specified parts could not be found. The part may not have been \
          uploaded, or the specified entity tag may not match the part's entity tag.";
@@ -87,6 +91,8 @@ codes! {
     InvalidPartOrder "InvalidPartOrder" 400
         "The list of parts was not in ascending order. Parts must be ordered by part number.";
     InvalidRange "InvalidRange" 416 "The requested range is not satisfiable.";
+    InvalidRedirectLocation "InvalidRedirectLocation" 400
+        "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.";
     InvalidRequest "InvalidRequest" 400 "Invalid request.";
     InvalidRetentionPeriod "InvalidRetentionPeriod" 400
         "Default retention period must be a positive integer value.";
@@ -96,6 +102,8 @@ codes! {
     InvalidTag "InvalidTag" 400 "The tag provided was not a valid tag.";
     InvalidToken "InvalidToken" 400 "The provided token is malformed or otherwise invalid.";
     InvalidUri "InvalidURI" 400 "Couldn't parse the specified URI.";
+    InvalidWriteOffset "InvalidWriteOffset" 400
+        "The write offset value that you specified does not match the current object size.";
     InvalidPolicyDocument "InvalidPolicyDocument" 400
         "The content of the form does not meet the conditions specified in the policy document.";
     KeyTooLong "KeyTooLongError" 400 "Your key is too long.";
@@ -168,6 +176,8 @@ codes! {
         "The request signature we calculated does not match the signature you provided. Check \
          your key and signing method.";
     SlowDown "SlowDown" 503 "Please reduce your request rate.";
+    TooManyParts "TooManyParts" 400
+        "You have attempted to add more parts than the maximum of 10000 for this object.";
     UnresolvableEmail "UnresolvableGrantByEmailAddress" 400
         "The e-mail address you provided does not match any account on record. Specify the \
          grantee by owner ID.";

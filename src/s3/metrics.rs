@@ -39,3 +39,22 @@ pub(super) static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| {
 pub(super) static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| {
     counter("quorate_s3_bytes_out_total", "Bytes of object data sent in S3 responses.")
 });
+
+/// Completed appends by result.
+pub(super) static APPENDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_s3_appends_total",
+        "Number of PutObject requests with a write offset, by result: appended, wrong_offset or \
+         failed.",
+        &["result"],
+    )
+});
+
+/// Completed website requests by status class (such as `2xx`).
+pub(super) static WEBSITE_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_website_requests_total",
+        "Number of completed requests on the website listeners, by HTTP status class (such as 2xx).",
+        &["status"],
+    )
+});

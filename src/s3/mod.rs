@@ -11,6 +11,7 @@
 //! `features` and `xml` contain the protocol code that several operations share. `form` implements
 //! browser uploads, and `endpoints` serves the requests on the S3 port that are not S3 operations.
 //! `access_log` delivers server access logs, and `audit_notes` describes requests to the audit log.
+//! `website` serves static websites on a listener of its own.
 //! In this module, a *document* is an XML or JSON body, as opposed to object data.
 //!
 //! # Invariants
@@ -46,6 +47,7 @@ mod ops;
 mod rate_limits;
 mod reply;
 mod request;
+mod website;
 mod xml;
 
 use crate::auth::{dates, percent};
@@ -54,6 +56,7 @@ pub(crate) use access_log::{AccessLog, AccessLogConfig};
 pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
 pub use frontend::{S3Config, S3Frontend};
+pub use website::WebsiteFrontend;
 
 #[doc(hidden)]
 pub use crate::aliases::s3::*;

@@ -70,7 +70,7 @@ operations! {
     DeleteBucket(delete_bucket);
     /// GET /bucket?location and similar read-only settings
     GetBucketSetting(bucket_settings);
-    /// DELETE /bucket?website and similar unsupported settings
+    /// DELETE /bucket?replication, which is an unsupported setting
     DeleteBucketSetting(delete_setting);
     /// GET /bucket?acl
     GetBucketAcl(bucket_acl);
@@ -82,6 +82,12 @@ operations! {
     PutBucketCors(bucket_cors);
     /// DELETE /bucket?cors
     DeleteBucketCors(bucket_cors);
+    /// GET /bucket?website
+    GetBucketWebsite(bucket_website);
+    /// PUT /bucket?website
+    PutBucketWebsite(bucket_website);
+    /// DELETE /bucket?website
+    DeleteBucketWebsite(bucket_website);
     /// GET /bucket?tagging
     GetBucketTagging(bucket_tagging);
     /// PUT /bucket?tagging
@@ -172,6 +178,8 @@ operations! {
     GetObjectLegalHold(object_lock);
     /// PUT /bucket/key?legal-hold
     PutObjectLegalHold(object_lock);
+    /// POST /bucket/key?restore
+    RestoreObject(restore_object);
     /// POST /bucket/key?uploads
     CreateMultipartUpload(create_upload);
     /// PUT /bucket/key?partNumber&uploadId
@@ -222,8 +230,12 @@ impl Operation {
             let private = request.header(name) == Some("private");
             let accepts_acl = is_put_acl || creates_bucket || self.writes_object();
             let sets_acl = acl::is_header(name) && !accepts_acl && !private;
-            let sets_tags = *name == tagging::HEADER && !self.writes_object();
-            sets_acl || sets_tags
+            let describes_object =
+                [tagging::HEADER, headers::REDIRECT_LOCATION_HEADER].contains(name);
+            let appends = *name == headers::WRITE_OFFSET_HEADER;
+            sets_acl
+                || (describes_object && !self.writes_object())
+                || (appends && !matches!(self, Self::PutObject(_)))
         });
         unused.map_or(Ok(()), |name| Err(S3Error::unsupported_header(name)))
     }

@@ -258,6 +258,11 @@ fn checksums_in_headers() {
 }
 
 #[test]
+fn website_configurations() {
+    super::ops::fuzz::websites();
+}
+
+#[test]
 fn listing_tokens() {
     super::ops::fuzz::tokens();
 }

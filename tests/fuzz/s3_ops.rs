@@ -5,8 +5,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::listing::{decode_token, encode_token};
 use super::{
-    bucket_cors, bucket_encryption, bucket_logging, complete_upload, create_bucket, delete_objects,
-    lock_configuration, object_lock, ownership_controls, public_access_block, versioning,
+    bucket_cors, bucket_encryption, bucket_logging, bucket_website, complete_upload, create_bucket,
+    delete_objects, lock_configuration, object_lock, ownership_controls, public_access_block,
+    versioning,
 };
 use crate::codec::Crc32c;
 use crate::fuzz::Target;
@@ -53,5 +54,33 @@ pub(in crate::s3) fn tokens() {
         let decoded = decode_token(&URL_SAFE_NO_PAD.encode(forged));
         assert!(decoded.is_ok_and(|position| position == input));
         position.is_some().to_string()
+    });
+}
+
+/// Fuzzes website configurations. Every accepted configuration must survive a round trip.
+pub(in crate::s3) fn websites() {
+    let corpus = [
+        "<RedirectAllRequestsTo><HostName>a.test</HostName><Protocol>https</Protocol>\
+         </RedirectAllRequestsTo>",
+        "<IndexDocument><Suffix>index.html</Suffix></IndexDocument><ErrorDocument><Key>e</Key>\
+         </ErrorDocument><RoutingRules><RoutingRule><Condition><KeyPrefixEquals>a/</KeyPrefixEquals>\
+         <HttpErrorCodeReturnedEquals>404</HttpErrorCodeReturnedEquals></Condition><Redirect>\
+         <HttpRedirectCode>302</HttpRedirectCode><ReplaceKeyPrefixWith>b/</ReplaceKeyPrefixWith>\
+         </Redirect></RoutingRule></RoutingRules>",
+    ];
+    let corpus = corpus.map(|it| format!("<WebsiteConfiguration>{it}</WebsiteConfiguration>"));
+    let words = ["<Redirect/>", "<Condition/>", "<ReplaceKeyWith/>", "&amp;", "&#10;", "/", "é"];
+    Target::text("website configurations", corpus, words).run(|input| {
+        match bucket_website::parse(input) {
+            Ok(website) => {
+                let rendered = bucket_website::document(&website).finish();
+                // XML cannot represent every character that the parser accepts literally.
+                if !rendered.contains("&#x") {
+                    assert_eq!(bucket_website::parse(rendered.as_bytes()).ok(), Some(website));
+                }
+                String::new()
+            }
+            Err(error) => error.code.text().to_owned(),
+        }
     });
 }

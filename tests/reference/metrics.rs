@@ -20,6 +20,7 @@ const PREFIX: &str = "quorate_";
 /// not counting `PREFIX`.
 const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("S3 API", &["s3_", "quota_", "lww_"]),
+    ("Static websites", &["website_"]),
     ("Key-value API", &["kv_"]),
     ("IAM and STS APIs", &["iam_"]),
     ("Rate limits", &["rate_limit_"]),

@@ -97,6 +97,15 @@ const cors = {
     { label: 'Max age (seconds)', path: 'MaxAgeSeconds', kind: 'number' }],
 };
 
+const website = {
+  title: 'Static website', about: 'The website listener serves this bucket to anonymous visitors. Visitors can read only the objects that the bucket policy or an ACL makes public. Set either an index document or a host to redirect to.',
+  ...ofS3({ resource: 'website', root: 'WebsiteConfiguration', put: 'put-bucket-website', flag: '--website-configuration', remove: 'delete-bucket-website' }),
+  fields: () => [
+    { label: 'Index document', path: 'IndexDocument.Suffix', placeholder: 'index.html' }, { label: 'Error document', path: 'ErrorDocument.Key', placeholder: '404.html' },
+    { label: 'Redirect all requests to host', path: 'RedirectAllRequestsTo.HostName', placeholder: 'www.example.org' },
+    { label: 'Redirect protocol', path: 'RedirectAllRequestsTo.Protocol', options: orNone(['https', 'http'], 'same as the request') }],
+};
+
 const lifecycle = {
   title: 'Lifecycle', about: 'Lifecycle rules expire objects or transition them to another storage class.',
   ...ofS3({ resource: 'lifecycle', root: 'LifecycleConfiguration', put: 'put-bucket-lifecycle-configuration', flag: '--lifecycle-configuration', remove: 'delete-bucket-lifecycle' }),
@@ -157,4 +166,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, lifecycle, encryption, logging, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, tags };

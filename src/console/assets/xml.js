@@ -28,12 +28,14 @@ const LISTS = {
   'Rule/Transition': 'Transitions',
   'ServerSideEncryptionConfiguration/Rule': 'Rules',
 };
+/** Elements that only wrap a list, and the name of the list's items. */
+const WRAPPED_ITEMS = { RoutingRules: 'RoutingRule', TagSet: 'Tag' };
 const NUMBER = /^(Size|PartNumber|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
 const TRUTH = /^(Is\w+|BucketKeyEnabled|ExpiredObjectDeleteMarker|(Block|Ignore|Restrict)Public\w+)$/;
 
 function read(element) {
   const { localName: name, children, textContent: text } = element;
-  if (name === 'TagSet') return [...children].map(read);
+  if (Object.hasOwn(WRAPPED_ITEMS, name)) return [...children].map(read);
   if (!children.length && name !== 'Filter' && element.parentElement) {
     return NUMBER.test(name) ? Number(text) : TRUTH.test(name) ? text === 'true' : text;
   }
@@ -58,12 +60,12 @@ export function parse(told) {
 export function write(name, value) {
   const member = ([key, inner]) => {
     if (inner == null) return '';
-    if (key === 'TagSet' || !Array.isArray(inner)) return write(key, inner);
+    if (Object.hasOwn(WRAPPED_ITEMS, key) || !Array.isArray(inner)) return write(key, inner);
     const known = Object.keys(LISTS).find((it) => it.startsWith(`${name}/`) && LISTS[it] === key);
     return inner.map((item) => write(known?.split('/')[1] ?? key, item)).join('');
   };
   if (!/^[A-Za-z0-9]+$/.test(name)) throw new Error(`'${name}' is not a valid element name in an S3 XML document`);
-  const content = Array.isArray(value) ? value.map((tag) => write('Tag', tag)).join('')
+  const content = Array.isArray(value) ? value.map((item) => write(WRAPPED_ITEMS[name] ?? 'Tag', item)).join('')
     : typeof value === 'object' ? Object.entries(value).map(member).join('')
       : String(value).replace(/[<>&\r\n\t]/g, (character) => `&#${character.charCodeAt(0)};`);
   return `<${name}>${content}</${name}>`;

@@ -22,13 +22,12 @@ use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::{CatalogError, ReplicaContents};
-use crate::causality::Stamp;
 use crate::env::Monotonic;
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
 use crate::node::secrets::Secrets;
 use crate::node::start::Node;
-use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange};
+use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
 use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
@@ -36,6 +35,7 @@ use crate::s3::Health;
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
+use super::history::format_timestamp;
 use super::limits::updated_quota;
 use super::owners::OwnerResources;
 use super::traffic::TrafficHistory;
@@ -238,12 +238,6 @@ fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
-/// Formats an HLC timestamp so that the text sorts chronologically.
-pub(super) fn format_timestamp(timestamp: &Stamp) -> String {
-    let (millis, count) = (timestamp.time.millis(), timestamp.time.0 & 0xffff);
-    format!("{millis:014}.{count:05}@{}", timestamp.node.short())
-}
-
 #[async_trait]
 impl Health for AdminBackend {
     fn is_ready(&self) -> bool {
@@ -305,6 +299,10 @@ impl ClusterControl for AdminBackend {
 
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
         self.node.directory.bucket(name)?.settings.logging.clone()
+    }
+
+    fn bucket_website(&self, name: &str) -> Option<Website> {
+        self.node.directory.bucket(name)?.settings.website.clone()
     }
 
     fn traffic(&self) -> TrafficReport {

@@ -5,9 +5,16 @@ use crate::admin::{
 };
 use crate::blob::Share;
 use crate::catalog::{BodyPlacement, CurrentWrite, ExtentPlacement, LostWrite, ObjectHistory};
+use crate::causality::Stamp;
 use crate::types::{NodeId, name_of};
 
-use super::control::{AdminBackend, format_timestamp};
+use super::control::AdminBackend;
+
+/// Formats an HLC timestamp so that the text sorts chronologically.
+pub(super) fn format_timestamp(timestamp: &Stamp) -> String {
+    let (millis, count) = (timestamp.time.millis(), timestamp.time.0 & 0xffff);
+    format!("{millis:014}.{count:05}@{}", timestamp.node.short())
+}
 
 impl AdminBackend {
     /// Converts `history` into its API form, with node names in place of node ids.

@@ -55,6 +55,7 @@ impl Config {
         faults.0.extend(self.ldap.faults());
         faults.0.extend(self.packing.faults());
         faults.0.extend(self.audit.faults());
+        faults.0.extend(self.website.faults());
         match faults.0.is_empty() {
             true => Ok(()),
             false => Err(ConfigError::Unusable(faults.0)),
@@ -144,6 +145,8 @@ impl Config {
             ("kv.listen", Some(self.kv.listen)),
             ("kv.tls_listen", self.kv.tls_listen),
             ("console.tls_listen", self.console.tls_listen),
+            ("website.listen", self.website.listen),
+            ("website.tls_listen", self.website.tls_listen),
         ];
         listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect()
     }
@@ -161,6 +164,7 @@ impl Config {
         self.s3.tls_listen.is_some()
             || self.kv.tls_listen.is_some()
             || self.console.tls_listen.is_some()
+            || self.website.tls_listen.is_some()
     }
 
     fn check_tls(&self, faults: &mut Faults) {

@@ -13,6 +13,7 @@ use super::packing::Packing;
 use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
 };
+use super::website::Website;
 
 /// Returns the names of all sections.
 pub(super) fn sections() -> &'static [&'static str] {
@@ -27,6 +28,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
         "peer" => fields_of::<Peer>(),
         "s3" => fields_of::<S3>(),
         "classes" => fields_of::<Classes>(),
+        "website" => fields_of::<Website>(),
         "kv" => fields_of::<Kv>(),
         "admin" => fields_of::<Admin>(),
         "console" => fields_of::<Console>(),

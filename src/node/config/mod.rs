@@ -28,6 +28,7 @@ mod root;
 mod sections;
 mod values;
 mod variables;
+mod website;
 
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,7 @@ pub use sections::{
 };
 pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};
+pub use website::Website;
 
 #[doc(hidden)]
 pub use crate::aliases::node_config::*;

@@ -19,6 +19,7 @@ use super::ldap::Ldap;
 use super::oidc::Oidc;
 use super::packing::Packing;
 use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
+use super::website::Website;
 
 /// The complete configuration of one node. `config/quorate.toml` documents every key.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -36,6 +37,8 @@ pub struct Config {
     pub classes: Classes,
     /// The key-value API.
     pub kv: Kv,
+    /// Static websites.
+    pub website: Website,
     /// The admin API.
     pub admin: Admin,
     /// The web console.

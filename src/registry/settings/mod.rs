@@ -19,6 +19,7 @@ pub mod policy;
 mod quota;
 mod rate_limits;
 mod tags;
+mod website;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
 pub use tags::{InvalidTag, Tags};
+pub use website::{KeyReplacement, RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 
 #[doc(hidden)]
 pub use crate::aliases::registry_settings::*;
@@ -54,6 +56,9 @@ pub struct BucketSettings {
     /// CORS rules. The first matching rule applies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cors: Vec<CorsRule>,
+    /// Static website configuration. It grants no access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub website: Option<Website>,
     /// Bucket policy, in AWS's policy language.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<Policy>,
@@ -159,6 +164,8 @@ pub enum SettingsChange {
     Tags(Tags),
     /// Replaces the CORS rules.
     Cors(Vec<CorsRule>),
+    /// Replaces the website configuration.
+    Website(Option<Website>),
     /// Replaces the policy.
     Policy(Option<Policy>),
     /// Replaces the policy, and stores its original text as well.
@@ -233,6 +240,7 @@ impl BucketSettings {
         match change {
             SettingsChange::Tags(tags) => new.tags = tags,
             SettingsChange::Cors(rules) => new.cors = rules,
+            SettingsChange::Website(website) => new.website = website,
             SettingsChange::Policy(policy) => (new.policy, new.policy_as_given) = (policy, None),
             SettingsChange::PolicyAsGiven(policy, text) => {
                 (new.policy, new.policy_as_given) = (Some(policy), Some(text));

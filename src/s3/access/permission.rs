@@ -122,6 +122,7 @@ actions! {
     PutBucketPublicAccessBlock "PutBucketPublicAccessBlock" Bucket Owner Neither;
     PutBucketTagging "PutBucketTagging" Bucket Owner Neither;
     PutBucketVersioning "PutBucketVersioning" Bucket Owner Neither;
+    PutBucketWebsite "PutBucketWebsite" Bucket Owner Neither;
     PutEncryptionConfiguration "PutEncryptionConfiguration" Bucket Owner Neither;
     PutLifecycleConfiguration "PutLifecycleConfiguration" Bucket Owner Neither;
     PutObject "PutObject" Key Write OfBucket(Permission::Write);
@@ -132,6 +133,7 @@ actions! {
     PutObjectVersionAcl "PutObjectVersionAcl" OwnObject Owner OfObject(Permission::WriteAcp);
     PutObjectVersionTagging "PutObjectVersionTagging" Object Write Neither;
     PutReplicationConfiguration "PutReplicationConfiguration" Bucket Owner Neither;
+    RestoreObject "RestoreObject" Object Read Neither;
     /// Sets the tags of a new object. An ACL that allows writing the object also allows tagging it.
     TagNewObject "PutObjectTagging" Key Write OfBucket(Permission::Write);
     /// Sets the retention of a new object.
@@ -212,11 +214,14 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         }
         Operation::DeleteBucket(_) => Action::DeleteBucket,
         Operation::GetBucketSetting(setting) => setting.action(),
-        Operation::DeleteBucketSetting(setting) => setting.action(),
+        Operation::DeleteBucketSetting(_) => Action::PutReplicationConfiguration,
         Operation::GetBucketAcl(_) => Action::GetBucketAcl,
         Operation::PutBucketAcl(_) => Action::PutBucketAcl,
         Operation::GetBucketCors(_) => Action::GetBucketCors,
         Operation::PutBucketCors(_) | Operation::DeleteBucketCors(_) => Action::PutBucketCors,
+        Operation::GetBucketWebsite(_) => Action::GetBucketWebsite,
+        Operation::PutBucketWebsite(_) => Action::PutBucketWebsite,
+        Operation::DeleteBucketWebsite(_) => Action::DeleteBucketWebsite,
         Operation::GetBucketTagging(_) => Action::GetBucketTagging,
         Operation::PutBucketTagging(_) | Operation::DeleteBucketTagging(_) => {
             Action::PutBucketTagging
@@ -267,6 +272,7 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutObjectRetention(_) => Action::PutObjectRetention,
         Operation::GetObjectLegalHold(_) => Action::GetObjectLegalHold,
         Operation::PutObjectLegalHold(_) => Action::PutObjectLegalHold,
+        Operation::RestoreObject(_) => Action::RestoreObject,
         Operation::ListParts(_) => Action::ListMultipartUploadParts,
         Operation::AbortMultipartUpload(_) => Action::AbortMultipartUpload,
     })

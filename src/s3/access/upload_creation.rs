@@ -19,13 +19,14 @@ use crate::types::{Key, UploadId};
 const STORAGE_CLASS: &str = "x-amz-storage-class";
 
 /// The headers that describe the new object and have a condition key. None of them is secret.
-pub(crate) const POLICY_HEADERS: [&str; 11] = [
+pub(crate) const POLICY_HEADERS: [&str; 12] = [
     "x-amz-acl",
     "x-amz-grant-full-control",
     "x-amz-grant-read",
     "x-amz-grant-read-acp",
     "x-amz-grant-write",
     "x-amz-grant-write-acp",
+    "x-amz-website-redirect-location",
     METHOD,
     KEY_ID,
     CONTEXT,

@@ -283,10 +283,27 @@ pub(crate) fn check_repeated(
     request: &Request,
     upload: Option<&Encryption>,
 ) -> Result<(), S3Error> {
+    let Some(name) = differing_header(request, upload)? else { return Ok(()) };
+    let message = format!(
+        "The header {name} differs from the encryption with which the upload was created. Omit it, or \
+         repeat its value from CreateMultipartUpload."
+    );
+    Err(S3Error::argument(name, request.header(name).unwrap_or_default(), message))
+}
+
+/// Returns the first SSE-S3 or SSE-KMS header of `request` that contradicts the encryption of an
+/// existing upload or object.
+///
+/// # Errors
+/// Returns `InvalidArgument` if a header is invalid.
+pub(crate) fn differing_header(
+    request: &Request,
+    existing: Option<&Encryption>,
+) -> Result<Option<&'static str>, S3Error> {
     let sent = kms::attributes(request)?;
-    let stored = upload.and_then(Encryption::kms_attributes).cloned().unwrap_or_default();
-    let stored_key = upload.and_then(kms_key);
-    let stored_method = upload.and_then(|upload| match upload.kept_by {
+    let stored = existing.and_then(Encryption::kms_attributes).cloned().unwrap_or_default();
+    let stored_key = existing.and_then(kms_key);
+    let stored_method = existing.and_then(|existing| match existing.kept_by {
         MasterKeyRef::Cluster { .. } => Some(SSE_S3),
         MasterKeyRef::Named { .. } | MasterKeyRef::Outer { .. } => Some(SSE_KMS),
         MasterKeyRef::Client => None,
@@ -307,14 +324,7 @@ pub(crate) fn check_repeated(
                 || pairs(sent.context.as_deref()) == pairs(stored.context.as_deref()),
         ),
     ];
-    let Some((name, _)) = comparisons.into_iter().find(|(_, matches)| !matches) else {
-        return Ok(());
-    };
-    let message = format!(
-        "The header {name} differs from the encryption with which the upload was created. Omit it, or \
-         repeat its value from CreateMultipartUpload."
-    );
-    Err(S3Error::argument(name, request.header(name).unwrap_or_default(), message))
+    Ok(comparisons.into_iter().find(|(_, matches)| !matches).map(|(name, _)| name))
 }
 
 /// Unwraps the data key of an object that was read with `permit`, using the customer-provided key

@@ -35,8 +35,7 @@ impl GetBucketSetting {
             "metrics" => Action::GetMetricsConfiguration,
             "notification" => Action::GetBucketNotification,
             "replication" => Action::GetReplicationConfiguration,
-            "requestPayment" => Action::GetBucketRequestPayment,
-            _ => Action::GetBucketWebsite,
+            _ => Action::GetBucketRequestPayment,
         }
     }
 
@@ -87,7 +86,6 @@ fn list_element(name: &str) -> Option<&'static str> {
 fn not_configured_code(name: &str) -> Code {
     match name {
         "replication" => Code::ReplicationNotFound,
-        "website" => Code::NoSuchWebsiteConfiguration,
         _ => Code::NotImplemented,
     }
 }

@@ -28,7 +28,9 @@ use super::version::{self, VERSION_HEADER};
 /// The source of the copy's metadata (`x-amz-metadata-directive`).
 #[derive(Debug)]
 enum MetadataDirective {
-    Copy,
+    /// The source's headers are copied, except for its website redirect location. The value is the
+    /// redirect location from the request.
+    Copy(Option<(String, String)>),
     Replace(NewObject),
 }
 
@@ -74,7 +76,9 @@ impl CopyObject {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         version::reject(request)?;
         let directive = match request.header("x-amz-metadata-directive") {
-            None | Some("COPY") => MetadataDirective::Copy,
+            None | Some("COPY") => {
+                MetadataDirective::Copy(headers::redirect_location(&request.headers)?)
+            }
             Some("REPLACE") => MetadataDirective::Replace(headers::new_object(&request.headers)?),
             Some(other) => {
                 let message = "Unknown metadata directive.";
@@ -116,7 +120,10 @@ impl CopyObject {
         // a change, because the client is asking for the object to be rewritten.
         let changes_encryption = encryption::may_change(&call)?;
         let changes_nothing = !restores && self.class.is_none() && !changes_encryption;
-        if is_self_copy && changes_nothing && matches!(self.directive, MetadataDirective::Copy) {
+        if is_self_copy
+            && changes_nothing
+            && matches!(self.directive, MetadataDirective::Copy(None))
+        {
             let message = "This copy request is illegal because it is trying to copy an object \
                            to itself without changing the object's metadata, storage class, \
                            website redirect location or encryption attributes.";
@@ -165,8 +172,8 @@ impl CopyObject {
                 Some(receipt) => receipt,
                 None => {
                     let object = match self.directive {
-                        MetadataDirective::Copy => {
-                            NewObject { headers: reader.head.headers.clone(), ..Default::default() }
+                        MetadataDirective::Copy(redirect) => {
+                            copied_metadata(&reader.head, redirect)
                         }
                         MetadataDirective::Replace(object) => object,
                     };
@@ -182,6 +189,13 @@ impl CopyObject {
         });
         keepalive::respond(&call, LateFailure::Abort, early_headers, work).await
     }
+}
+
+/// Returns the headers of `source`, with `redirect` in place of its website redirect location.
+fn copied_metadata(source: &ObjectRecord, redirect: Option<(String, String)>) -> NewObject {
+    let copied =
+        source.headers.iter().filter(|(name, _)| name != headers::REDIRECT_LOCATION_HEADER);
+    NewObject { headers: copied.cloned().chain(redirect).collect(), ..NewObject::default() }
 }
 
 async fn copy(

@@ -7,6 +7,7 @@
 //! 2. Handlers obtain buckets and objects only from the `Access` of their call.
 
 pub(crate) mod abort_upload;
+mod append_object;
 pub(crate) mod bucket_acl;
 pub(crate) mod bucket_cors;
 pub(crate) mod bucket_encryption;
@@ -15,6 +16,7 @@ pub(crate) mod bucket_logging;
 pub(crate) mod bucket_policy;
 pub(crate) mod bucket_settings;
 pub(crate) mod bucket_tagging;
+pub(crate) mod bucket_website;
 pub(crate) mod complete_upload;
 pub(crate) mod copy_object;
 pub(crate) mod copy_source;
@@ -43,6 +45,7 @@ pub(crate) mod object_tagging;
 pub(crate) mod ownership_controls;
 pub(crate) mod public_access_block;
 pub(crate) mod put_object;
+pub(crate) mod restore_object;
 pub(crate) mod upload_part;
 pub(crate) mod upload_part_copy;
 pub(in crate::s3) mod version;

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::catalog::{NewObject, WriteCondition};
+use crate::catalog::{NewObject, PutReceipt, WriteCondition};
 use crate::s3::body::{BODY_BYTES_MAX, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -13,6 +13,7 @@ use crate::s3::request::conditions;
 use crate::s3::request::headers;
 use crate::types::Key;
 
+use super::append_object::{self, OBJECT_SIZE_HEADER};
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
 use super::lock_headers;
 use super::version::{self, VERSION_HEADER};
@@ -20,9 +21,11 @@ use super::version::{self, VERSION_HEADER};
 /// The parameters of PutObject.
 #[derive(Debug)]
 pub(crate) struct PutObject {
-    key: Key,
-    object: NewObject,
-    condition: WriteCondition,
+    pub(super) key: Key,
+    pub(super) object: NewObject,
+    pub(super) condition: WriteCondition,
+    /// The offset at which the body is appended, or `None` to replace the object.
+    pub(super) write_offset: Option<u64>,
 }
 
 impl PutObject {
@@ -34,6 +37,7 @@ impl PutObject {
             key: request.key()?,
             object,
             condition: conditions::parse_write(&request.headers)?,
+            write_offset: append_object::write_offset(request)?,
         })
     }
 
@@ -41,14 +45,11 @@ impl PutObject {
         check_size(&body)?;
         lock_headers::check(&call, &self.object)?;
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
-        let encryption = encryption::for_new_object(&call, &self.key).await?;
-        let mut body = body.open();
-        let bucket = call.bucket()?;
-        let Self { key, object, condition } = self;
-        let settings = call.access.new_object.clone();
-        let object = NewObject { settings, encryption, ..object };
-        let put = call.catalog().put_object(bucket, key, object, condition, &mut body);
-        let receipt = put.await?;
+        let (bucket, write_offset) = (call.bucket()?, self.write_offset);
+        let receipt = match write_offset {
+            None => self.store(&call, body).await?,
+            Some(offset) => Box::pin(append_object::append(self, offset, &call, body)).await?,
+        };
         let mut reply = reply::empty(StatusCode::OK);
         reply::etag(&mut reply, &receipt.head.etag);
         reply::checksums(&mut reply, &receipt.head.checksums);
@@ -59,8 +60,20 @@ impl PutObject {
         if let Some(id) = version::created_id(&receipt.head) {
             reply::set(&mut reply, VERSION_HEADER, &id);
         }
+        if write_offset.is_some() {
+            reply::set(&mut reply, OBJECT_SIZE_HEADER, &receipt.head.size.to_string());
+        }
         reply::served(&mut reply, receipt.served);
         Ok(reply)
+    }
+
+    /// Stores the body as a new object.
+    pub(super) async fn store(self, call: &Call, body: UnreadBody) -> Result<PutReceipt, S3Error> {
+        let Self { key, object, condition, .. } = self;
+        let encryption = encryption::for_new_object(call, &key).await?;
+        let mut body = body.open();
+        let object = NewObject { settings: call.access.new_object.clone(), encryption, ..object };
+        Ok(call.catalog().put_object(call.bucket()?, key, object, condition, &mut body).await?)
     }
 }
 

@@ -152,6 +152,8 @@ pub(crate) fn error(error: &S3Error, method: &Method, resource: &str, ids: &Requ
         Method::HEAD => empty(status),
         _ => xml_text(status, error_document(error, resource, ids)),
     };
+    // The website endpoint renders its own page for the code.
+    reply.extensions_mut().insert(error.code);
     for (name, value) in &error.headers {
         set(&mut reply, name, value);
     }

@@ -24,7 +24,7 @@ const METADATA_BYTES_MAX: usize = 2048;
 
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
-const KNOWN_HEADERS: [&str; 68] = [
+const KNOWN_HEADERS: [&str; 70] = [
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -93,6 +93,8 @@ const KNOWN_HEADERS: [&str; 68] = [
     "x-amz-te",
     "x-amz-trailer",
     "x-amz-transition-default-minimum-object-size",
+    REDIRECT_LOCATION_HEADER,
+    WRITE_OFFSET_HEADER,
 ];
 /// Headers that are accepted only with the listed values, which have no effect.
 const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
@@ -242,11 +244,40 @@ pub(crate) fn class(headers: &HeaderMap) -> Result<Option<StorageClass>, S3Error
     text.parse().map(Some).map_err(invalid)
 }
 
+/// The header that turns a PutObject request into an append.
+pub(crate) const WRITE_OFFSET_HEADER: &str = "x-amz-write-offset-bytes";
+
+/// The header that makes the website endpoint redirect requests for an object.
+pub(crate) const REDIRECT_LOCATION_HEADER: &str = "x-amz-website-redirect-location";
+
+/// Maximum length of a website redirect location, in bytes.
+const REDIRECT_LOCATION_BYTES_MAX: usize = 2048;
+
+/// Parses the website redirect location in `headers`, if present, and returns it as a stored header.
+///
+/// # Errors
+/// Returns `InvalidRedirectLocation` if the value is too long, or is neither a path nor an HTTP URL.
+pub(crate) fn redirect_location(headers: &HeaderMap) -> Result<Option<(String, String)>, S3Error> {
+    let Some(value) = headers.get(REDIRECT_LOCATION_HEADER) else { return Ok(None) };
+    if value.len() > REDIRECT_LOCATION_BYTES_MAX {
+        let message = format!(
+            "The length of website redirect location cannot exceed {REDIRECT_LOCATION_BYTES_MAX} \
+             bytes."
+        );
+        return Err(S3Error::with(Code::InvalidRedirectLocation, message));
+    }
+    let location = text(value);
+    match ["/", "http://", "https://"].iter().any(|prefix| location.starts_with(prefix)) {
+        true => Ok(Some((REDIRECT_LOCATION_HEADER.to_owned(), location))),
+        false => Err(Code::InvalidRedirectLocation.into()),
+    }
+}
+
 /// Extracts the stored headers and the storage class of a new object. `aws-chunked` is removed from
 /// `Content-Encoding`, because it describes only the transfer.
 ///
 /// # Errors
-/// Returns `MetadataTooLarge` or `InvalidStorageClass`.
+/// Returns `MetadataTooLarge`, `InvalidRedirectLocation` or `InvalidStorageClass`.
 pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
     let mut stored: Vec<(String, String)> = Vec::new();
     let mut metadata_bytes = 0;
@@ -273,6 +304,7 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
             .detail("Size", metadata_bytes.to_string())
             .detail("MaxSizeAllowed", METADATA_BYTES_MAX.to_string()));
     }
+    stored.extend(redirect_location(headers)?);
     stored.sort_unstable();
     Ok(NewObject { headers: stored, class: class(headers)?, ..NewObject::default() })
 }
@@ -323,7 +355,6 @@ mod tests {
     fn unsupported_headers_are_rejected_and_harmless_ones_accepted() {
         for (name, value) in [
             ("x-amz-api-version", "2030-01-01"),
-            ("x-amz-website-redirect-location", "/"),
             ("x-amz-checksum-sha384", "AAAA"),
             ("x-amz-never-heard-of", "1"),
         ] {

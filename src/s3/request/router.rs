@@ -18,6 +18,9 @@ pub(crate) enum Route {
     GetBucketCors,
     PutBucketCors,
     DeleteBucketCors,
+    GetBucketWebsite,
+    PutBucketWebsite,
+    DeleteBucketWebsite,
     GetBucketTagging,
     PutBucketTagging,
     DeleteBucketTagging,
@@ -63,6 +66,7 @@ pub(crate) enum Route {
     PutObjectRetention,
     GetObjectLegalHold,
     PutObjectLegalHold,
+    RestoreObject,
     CreateMultipartUpload,
     UploadPart,
     UploadPartCopy,
@@ -121,7 +125,7 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
 ];
 
 /// Bucket settings that can be read but not configured.
-pub(crate) const BUCKET_SETTINGS: [&str; 10] = [
+pub(crate) const BUCKET_SETTINGS: [&str; 9] = [
     "accelerate",
     "analytics",
     "intelligent-tiering",
@@ -131,10 +135,9 @@ pub(crate) const BUCKET_SETTINGS: [&str; 10] = [
     "notification",
     "replication",
     "requestPayment",
-    "website",
 ];
 /// The settings in [`BUCKET_SETTINGS`] that also accept a DELETE, which has no effect.
-pub(crate) const DELETABLE_SETTINGS: [&str; 2] = ["replication", "website"];
+pub(crate) const DELETABLE_SETTINGS: [&str; 1] = ["replication"];
 
 /// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
 ///
@@ -218,6 +221,9 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "cors") => Route::GetBucketCors,
         ("PUT", "cors") => Route::PutBucketCors,
         ("DELETE", "cors") => Route::DeleteBucketCors,
+        ("GET", "website") => Route::GetBucketWebsite,
+        ("PUT", "website") => Route::PutBucketWebsite,
+        ("DELETE", "website") => Route::DeleteBucketWebsite,
         ("GET", "tagging") => Route::GetBucketTagging,
         ("PUT", "tagging") => Route::PutBucketTagging,
         ("DELETE", "tagging") => Route::DeleteBucketTagging,
@@ -273,6 +279,7 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("DELETE", None) => Route::DeleteObject,
         ("DELETE", Some("tagging")) => Route::DeleteObjectTagging,
         ("DELETE", Some("uploadId")) => Route::AbortMultipartUpload,
+        ("POST", Some("restore")) => Route::RestoreObject,
         ("POST", Some("uploads")) => Route::CreateMultipartUpload,
         ("POST", Some("uploadId")) => Route::CompleteMultipartUpload,
         ("POST", None) => Route::NotAllowed,
