@@ -146,6 +146,11 @@ groups:
         for: 15m
         annotations:
           summary: "A rate limit ({{ $labels.scope }}, {{ $labels.limit }}) rejects {{ $value }} requests per second. Search the logs for 'tenant reached a rate limit' to identify the tenant."
+      - alert: QuorateIdentityProviderDown
+        expr: quorate_oidc_issuer_up == 0 or quorate_ldap_up == 0
+        for: 5m
+        annotations:
+          summary: "This node cannot use an OpenID Connect issuer or the LDAP server. Run 'quorate status' for the cause."
       - alert: QuorateVaultFault
         expr: quorate_vault_fault > 0
         for: 1m
