@@ -183,16 +183,54 @@ install_helm() {
     "$ROOT/scripts/conda-install.sh" "$E2E_SDKS/helm" kubernetes-helm=4.2.0 || fail "cannot install helm from conda-forge"
 }
 
+install_kubernetes() {
+    local folder=$E2E_SDKS/kubernetes
+    [[ -x "$folder/bin/kube-apiserver" ]] && return 0
+    echo "e2e: installing the Kubernetes API server and etcd into $folder"
+    mkdir -p "$E2E_SDKS"
+    "$ROOT/scripts/conda-install.sh" "$folder" kubernetes-server=1.34 etcd >"$folder.log" 2>&1 ||
+        echo "e2e: they cannot be installed (see $folder.log); their tests are skipped"
+}
+
+install_keycloak() {
+    local folder=$E2E_SDKS/keycloak version=26.7.3
+    [[ -d "$folder" ]] && return 0
+    command -v mvn >/dev/null || return 0
+    echo "e2e: installing Keycloak $version into $folder"
+    mkdir -p "$folder.download"
+    (cd "$folder.download" &&
+        mvn -q -B dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" -DoutputDirectory=. &&
+        tar -xzf ./*.tar.gz && mv "keycloak-$version" "$folder") >"$folder.log" 2>&1 ||
+        echo "e2e: Keycloak cannot be installed (see $folder.log); its tests are skipped"
+    rm -rf "$folder.download"
+}
+
+# Debian's package is only unpacked, because installing it would start a server.
+install_openldap() {
+    local folder=$E2E_SDKS/openldap package
+    [[ -x "$folder/usr/sbin/slapd" ]] && return 0
+    command -v apt-get >/dev/null && command -v dpkg-deb >/dev/null || return 0
+    echo "e2e: unpacking slapd into $folder"
+    mkdir -p "$folder/partial"
+    { apt-get install -y --reinstall --download-only --no-install-recommends -o Debug::NoLocking=1 \
+        -o Dir::Cache::archives="$folder" slapd &&
+        for package in "$folder"/*.deb; do dpkg-deb -x "$package" "$folder"; done; } >"$folder.log" 2>&1 ||
+        { rm -rf "$folder"; echo "e2e: slapd cannot be unpacked (see $folder.log); its tests are skipped"; }
+}
+
 ARGUMENTS=("$@")
 install_debian
 install_python
 install_javascript
 install_go
 if wanted test_backups.py; then install_backups; fi
-if wanted test_console.py; then install_browser; fi
+if wanted test_console.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
 if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
 if wanted test_helm.py; then install_helm; fi
+if wanted test_kubernetes_tokens.py; then install_kubernetes; fi
+if wanted test_keycloak.py; then install_keycloak; fi
+if wanted test_ldap.py; then install_openldap; fi
 if wanted test_vault.py; then install_vault; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
