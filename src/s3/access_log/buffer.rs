@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::env::{Monotonic, UnixMillis};
+use crate::registry::settings::policy::AccountNumber;
 use crate::registry::settings::{AccessLogging, LogKeyFormat};
 use crate::registry::{BucketName, OwnerId};
 use crate::s3::dates;
@@ -52,7 +53,11 @@ impl Stream {
             LogKeyFormat::Simple => String::new(),
             LogKeyFormat::PartitionedByEventTime | LogKeyFormat::PartitionedByDeliveryTime => {
                 let day = time.get(..10).unwrap_or_default().replace('-', "/");
-                format!("{}/{region}/{}/{day}/", self.account.0, self.source.as_str())
+                format!(
+                    "{}/{region}/{}/{day}/",
+                    AccountNumber::of(&self.account.0),
+                    self.source.as_str()
+                )
             }
         };
         format!("{}{partition}{stamp}-{unique:016X}", self.logging.target_prefix)
@@ -148,7 +153,7 @@ impl Buffer {
 mod tests {
     use std::time::Duration;
 
-    use super::{Added, BATCH_BYTES, Buffer, Stream};
+    use super::{AccountNumber, Added, BATCH_BYTES, Buffer, Stream};
     use crate::env::{Monotonic, UnixMillis};
     use crate::registry::settings::{AccessLogging, LogKeyFormat};
     use crate::registry::{BucketName, OwnerId};
@@ -170,14 +175,15 @@ mod tests {
         let next_day = UnixMillis(TIME.0 + 86_400_000);
         let key = |format| stream("src", format).object_key("eu", next_day, 0xAB);
 
+        let account = AccountNumber::of("o");
         assert_eq!(key(None), "p/2019-02-07-00-00-38-00000000000000AB");
         assert_eq!(
             key(Some(LogKeyFormat::PartitionedByDeliveryTime)),
-            "p/o/eu/src/2019/02/07/2019-02-07-00-00-38-00000000000000AB"
+            format!("p/{account}/eu/src/2019/02/07/2019-02-07-00-00-38-00000000000000AB")
         );
         assert_eq!(
             key(Some(LogKeyFormat::PartitionedByEventTime)),
-            "p/o/eu/src/2019/02/06/2019-02-06-00-00-00-00000000000000AB"
+            format!("p/{account}/eu/src/2019/02/06/2019-02-06-00-00-00-00000000000000AB")
         );
     }
 
