@@ -467,6 +467,35 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
         s3.get_bucket_cors(Bucket=bucket)
 
 
+def test_an_owner_enables_and_removes_server_access_logging(owner, s3, bucket):
+    tab, target = owner, f"{bucket}-logs"
+    s3.create_bucket(Bucket=target)
+
+    def save_logging():
+        tab.go(at("settings", bucket=bucket, setting="logging"))
+        tab.type("Target bucket", target)
+        tab.choose("Partition the keys", "EventTime")
+        tab.press("Save")
+
+    save_logging()
+    tab.sees("does not allow the delivery of logs")
+    tab.go(at("settings", bucket=target, setting="policy"))
+    tab.press("Add statement")
+    tab.type("Principal", "logging.s3.amazonaws.com")
+    tab.type("Actions", "s3:PutObject")
+    tab.press("Save")
+    tab.sees("Bucket policy saved")
+    save_logging()
+    tab.sees("Server access logging saved")
+    partitioned = {"PartitionedPrefix": {"PartitionDateSource": "EventTime"}}
+    expected = {"TargetBucket": target, "TargetPrefix": "", "TargetObjectKeyFormat": partitioned}
+    assert s3.get_bucket_logging(Bucket=bucket)["LoggingEnabled"] == expected
+
+    tab.press("Remove")
+    tab.confirm("Remove")
+    assert "LoggingEnabled" not in s3.get_bucket_logging(Bucket=bucket)
+
+
 def test_an_operator_sets_the_rate_limits_of_buckets_and_accounts(operator, cluster, bucket):
     tab, name = operator, f"limited-{secrets.token_hex(4)}"
     key = cluster.create_key(name)

@@ -28,6 +28,8 @@ REQUESTS = {
     "GetBucketEncryption": ("GET", "/{b}?encryption"),
     "PutBucketEncryption": ("PUT", "/{b}?encryption"),
     "DeleteBucketEncryption": ("DELETE", "/{b}?encryption"),
+    "GetBucketLogging": ("GET", "/{b}?logging"),
+    "PutBucketLogging": ("PUT", "/{b}?logging"),
     "GetBucketTagging": ("GET", "/{b}?tagging"),
     "PutBucketTagging": ("PUT", "/{b}?tagging"),
     "DeleteBucketTagging": ("DELETE", "/{b}?tagging"),
