@@ -198,3 +198,16 @@ groups:
         for: 1h
         annotations:
           summary: "This node cannot vote in Paxos rounds for strong keys. It regains its vote once all nodes are up at the same time."
+      - alert: QuorateAuditLinesDropped
+        expr: increase(quorate_audit_lines_dropped_total[15m]) > 0
+        annotations:
+          summary: "This node has dropped audit log lines for its {{ $labels.destination }}. Run 'quorate status' for the cause."
+      - alert: QuorateAuditLogFailing
+        expr: increase(quorate_audit_failures_total[2m]) > 0
+        for: 5m
+        annotations:
+          summary: "This node keeps failing to deliver its audit log to its {{ $labels.destination }}. Run 'quorate workers' for the cause."
+      - alert: QuorateAccessLogRecordsDropped
+        expr: increase(quorate_access_log_records_dropped_total{reason!="rejected"}[15m]) > 0
+        annotations:
+          summary: "This node has dropped S3 server access log records ({{ $labels.reason }}). Run 'quorate status' and 'quorate workers'."
