@@ -108,7 +108,9 @@ def test_requests_on_every_node_become_records_in_the_format_of_aws(cluster, s3,
     written, owner = one(s3, target, operation="REST.PUT.OBJECT"), owner_of(s3)
     assert (written["owner"], written["requester"], written["bucket"]) == (owner, owner, source)
     assert (written["key"], written["size"], written["ip"]) == ("a%20%22b%22%0A", "10", "127.0.0.1")
-    assert (written["request_id"], written["host_id"]) == tuple(put["ResponseMetadata"][name] for name in ("RequestId", "HostId"))
+    assert (written["request_id"], written["host_id"]) == tuple(
+        put["ResponseMetadata"][name] for name in ("RequestId", "HostId")
+    )
     assert datetime.datetime.strptime(written["time"], "%d/%b/%Y:%H:%M:%S %z").tzinfo == datetime.timezone.utc
     assert one(s3, target, operation="REST.GET.OBJECT", status="206", bytes_sent="4")["size"] == "10"
     assert one(s3, target, operation="REST.COPY.OBJECT")["key"] == "copy"
@@ -123,7 +125,9 @@ def test_requests_on_every_node_become_records_in_the_format_of_aws(cluster, s3,
 def test_partitioned_objects_use_the_default_encryption_of_the_target(s3, source, target):
     rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
     s3.put_bucket_encryption(Bucket=target, ServerSideEncryptionConfiguration={"Rules": [rule]})
-    enabled = enable(s3, source, target, TargetObjectKeyFormat={"PartitionedPrefix": {"PartitionDateSource": "EventTime"}})
+    enabled = enable(
+        s3, source, target, TargetObjectKeyFormat={"PartitionedPrefix": {"PartitionDateSource": "EventTime"}}
+    )
 
     assert s3.get_bucket_logging(Bucket=source)["LoggingEnabled"] == enabled
     one(s3, target, operation="REST.GET.LOGGING_STATUS")
@@ -148,7 +152,9 @@ def test_target_must_belong_to_the_account_and_allow_the_service(cluster, s3, so
     with refused("AccessDenied"):
         enable(s3, new_bucket(s3), target)
     with refused("NotImplemented"):
-        enable(s3, source, target, TargetGrants=[{"Grantee": {"Type": "CanonicalUser", "ID": "a"}, "Permission": "READ"}])
+        enable(
+            s3, source, target, TargetGrants=[{"Grantee": {"Type": "CanonicalUser", "ID": "a"}, "Permission": "READ"}]
+        )
     allow(s3, target, source, account="111111111111")
     with refused("AccessDenied"):
         enable(s3, source, target)
@@ -186,11 +192,17 @@ def test_delivery_stops_when_the_policy_is_removed(cluster, s3, source, target):
 
 def test_aws_cli_sets_and_removes_the_setting_that_bucket_info_shows(cluster, source, target):
     node = cluster.nodes[0]
-    variables = {"AWS_ACCESS_KEY_ID": cluster.key[0], "AWS_SECRET_ACCESS_KEY": cluster.key[1], "AWS_DEFAULT_REGION": REGION}
+    variables = {
+        "AWS_ACCESS_KEY_ID": cluster.key[0],
+        "AWS_SECRET_ACCESS_KEY": cluster.key[1],
+        "AWS_DEFAULT_REGION": REGION,
+    }
 
     def put(status):
         command = ["aws", "--endpoint-url", node.endpoint, "s3api", "put-bucket-logging", "--bucket", source]
-        subprocess.run([*command, "--bucket-logging-status", json.dumps(status)], env=clean_environment(**variables), check=True)
+        subprocess.run(
+            [*command, "--bucket-logging-status", json.dumps(status)], env=clean_environment(**variables), check=True
+        )
 
     put({"LoggingEnabled": {"TargetBucket": target, "TargetPrefix": "logs/\n"}})
     assert f"Access logs   to s3://{target}/logs/\\n\n" in node.cli("bucket", "info", source).stdout
@@ -213,4 +225,7 @@ def test_shutdown_delivers_the_buffered_records(new_cluster):
     assert node.stop() == 0
     node.start(wait="ready")
 
-    assert [record["key"] for record in records(node.s3(), target) if record["key"] != "-"] in (["before", "after"], ["after", "before"])
+    assert [record["key"] for record in records(node.s3(), target) if record["key"] != "-"] in (
+        ["before", "after"],
+        ["after", "before"],
+    )

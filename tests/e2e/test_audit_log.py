@@ -130,7 +130,9 @@ def restart(node, **variables):
 def query_client(node, service, key=None):
     access_key, secret_key = key or node.cluster.key
     config = Config(retries={"total_max_attempts": 1}, proxies={})
-    return boto3.session.Session(access_key, secret_key).client(service, REGION, endpoint_url=node.endpoint, config=config)
+    return boto3.session.Session(access_key, secret_key).client(
+        service, REGION, endpoint_url=node.endpoint, config=config
+    )
 
 
 def get_missing_keys(node, bucket, count, padding=""):
@@ -238,7 +240,9 @@ def test_console_request_has_one_line_that_names_the_person(node, bucket, log):
     assert web.request("POST", f"{url}/api/session", json=wrong).status == 401
     sessions = {
         "operator": web.request("POST", f"{url}/api/session", json={"token": node.cluster.token}).json()["session"],
-        "owner": web.request("POST", f"{url}/api/session", json={**wrong, "secret_access_key": secret_key}).json()["session"],
+        "owner": web.request("POST", f"{url}/api/session", json={**wrong, "secret_access_key": secret_key}).json()[
+            "session"
+        ],
     }
     for name, session in sessions.items():
         headers = {"authorization": f"Bearer {session}"}
@@ -248,7 +252,10 @@ def test_console_request_has_one_line_that_names_the_person(node, bucket, log):
     assert log.one(bucket=bucket, key="owner", via="console")["principal"]["access_key_id"] == access_key
     event = log.one(bucket=bucket, key="operator", via="console")
     assert (event["principal"], event["acting_as"]["access_key_id"]) == ({"type": "operator"}, access_key)
-    assert [event["principal"]["type"] for event in log.matching(operation="SignIn", status=201)] == ["operator", "root"]
+    assert [event["principal"]["type"] for event in log.matching(operation="SignIn", status=201)] == [
+        "operator",
+        "root",
+    ]
     assert not [secret for secret in [*sessions.values(), "mistyped-secret"] if secret in log.text()]
 
 
@@ -268,13 +275,19 @@ def test_session_names_its_user_and_parent_key(node, bucket, log):
     assert log.one(api="iam", operation="CreateAccessKey")["issued_access_key_id"] == key[0]
     assert log.one(api="sts", operation="GetSessionToken")["issued_access_key_id"] == temporary[0]
     principal = log.one(bucket=bucket, key="session")["principal"]
-    assert (principal["arn"], principal["access_key_id"], principal["parent_access_key_id"]) == (arn, temporary[0], key[0])
+    assert (principal["arn"], principal["access_key_id"], principal["parent_access_key_id"]) == (
+        arn,
+        temporary[0],
+        key[0],
+    )
     assert not [secret for secret in (key[1], temporary[1], session["SessionToken"]) if secret in log.text()]
 
 
 def test_no_secret_reaches_the_log(node, s3, bucket, log):
     customer_key = secrets.token_hex(16)
-    node.s3(tls=True).put_object(Bucket=bucket, Key="k", Body=b"1", SSECustomerAlgorithm="AES256", SSECustomerKey=customer_key)
+    node.s3(tls=True).put_object(
+        Bucket=bucket, Key="k", Body=b"1", SSECustomerAlgorithm="AES256", SSECustomerKey=customer_key
+    )
     link = presigned(node, "GET", f"/{bucket}/presigned")
     old_link = node.s3(signature_version="s3").generate_presigned_url("get_object", {"Bucket": bucket, "Key": "old"})
     form = s3.generate_presigned_post(bucket, "form")
@@ -283,7 +296,9 @@ def test_no_secret_reaches_the_log(node, s3, bucket, log):
     web.request("POST", form["url"], fields={**form["fields"], "file": ("name", b"1")})
     send(node, "GET", urllib.parse.quote(link), signed=False)
     send(node, "GET", f"/{bucket}/referer", {"referer": f"http://ada:password-secret@localhost{link}"})
-    send(node, "POST", "/?Action=AssumeRoleWithLDAPIdentity&LDAPUsername=ada&LDAPPassword=password-secret", signed=False)
+    send(
+        node, "POST", "/?Action=AssumeRoleWithLDAPIdentity&LDAPUsername=ada&LDAPPassword=password-secret", signed=False
+    )
     send(node, "POST", "/?Action=AssumeRoleWithWebIdentity&WebIdentityToken=token-secret", signed=False)
     Kv(node).ask("GET", bucket, "last")
 
@@ -292,7 +307,11 @@ def test_no_secret_reaches_the_log(node, s3, bucket, log):
     assert log.one(bucket=bucket, key="form", operation="PostObject")["principal"]["type"] == "root"
     hidden = [
         *(customer_key, base64.b64encode(customer_key.encode()).decode(), "password-secret", "token-secret"),
-        *(link.split("Signature=")[1], old_link.split("Signature=")[1].split("&")[0], form["fields"]["x-amz-signature"]),
+        *(
+            link.split("Signature=")[1],
+            old_link.split("Signature=")[1].split("&")[0],
+            form["fields"]["x-amz-signature"],
+        ),
         *(node.cluster.key[1], node.cluster.token),
     ]
     assert [secret for secret in hidden if secret in log.text()] == []
