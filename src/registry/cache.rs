@@ -17,6 +17,7 @@ use crate::replication::{
 use crate::store::Rows;
 use crate::types::BucketId;
 
+use super::iam::{IdentityIndex, is_account_row};
 use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
 use super::replicated_tables::TABLES;
@@ -24,6 +25,7 @@ use super::root::ROOT_OWNER_ID;
 use super::rows::{BucketRow, BucketState, CredentialRow};
 use super::secret_box::SecretBox;
 use super::secret_rotation::ROTATION_MARKER_ID;
+use super::settings::policy::AccountNumber;
 use super::settings::{Quota, RateLimits};
 use super::shards::bucket_of;
 
@@ -49,6 +51,8 @@ struct Tables {
     /// Access key ID of each owner's credential. The ID may since have been reused for another
     /// owner.
     owners: BTreeMap<OwnerId, String>,
+    /// Owner ID of each account number, including those of deleted accounts.
+    numbers: BTreeMap<AccountNumber, OwnerId>,
 }
 
 /// This node's in-memory view of buckets and credentials.
@@ -58,6 +62,7 @@ struct Tables {
 pub struct RegistryCache {
     tables: RwLock<Tables>,
     secrets: SecretBox,
+    identities: IdentityIndex,
 }
 
 impl RegistryCache {
@@ -77,11 +82,15 @@ impl RegistryCache {
 
     /// Creates an empty view.
     pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
-        Arc::new(Self { tables: RwLock::default(), secrets })
+        Arc::new(Self { tables: RwLock::default(), secrets, identities: IdentityIndex::default() })
     }
 
     pub(super) fn secrets(&self) -> &SecretBox {
         &self.secrets
+    }
+
+    pub(super) const fn identities(&self) -> &IdentityIndex {
+        &self.identities
     }
 
     /// Returns the watchers that apply every committed change of the registry tables to this view.
@@ -94,11 +103,18 @@ impl RegistryCache {
         TABLES.into_iter().map(watch).collect()
     }
 
-    fn apply(&self, table: TableId, record: &Bytes) {
+    pub(super) fn apply(&self, table: TableId, record: &Bytes) {
         self.apply_all(table, std::iter::once(record));
     }
 
     fn apply_all<'a>(&self, table: TableId, records: impl Iterator<Item = &'a Bytes>) {
+        let records: Vec<&Bytes> = records.collect();
+        // Decoding a large account takes milliseconds, during which requests must not wait.
+        if table == TableId::Credentials {
+            let rows =
+                records.iter().filter_map(|record| decode_format::<CredentialRow>(record).ok());
+            rows.for_each(|row| self.apply_account(&row));
+        }
         let mut tables = self.tables.write();
         for record in records {
             self.apply_one(&mut tables, table, record);
@@ -139,7 +155,11 @@ impl RegistryCache {
             return;
         }
         let id = row.access_key_id.clone();
-        let decrypted = self.secrets.open(&id, &row.sealed_secret);
+        let mut decrypted = self.secrets.open(&id, &row.sealed_secret);
+        if is_account_row(&id) {
+            // The identity index has the contents.
+            decrypted = decrypted.map(|_| String::new());
+        }
         if let Err(error) = &decrypted
             && !row.deleted
         {
@@ -158,6 +178,10 @@ impl RegistryCache {
         // one.
         if !row.deleted || !tables.owners.contains_key(&row.owner) {
             tables.owners.insert(row.owner.clone(), id.clone());
+        }
+        if !is_named_key_id(&id) {
+            let number = AccountNumber::of(&row.owner.0);
+            tables.numbers.entry(number).or_insert_with(|| row.owner.clone());
         }
         let is_deleted_root = row.deleted && row.owner.0 == ROOT_OWNER_ID;
         tables.credentials.insert(id, (row, credential));
@@ -265,6 +289,11 @@ impl RegistryCache {
     pub(super) fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
         let id = self.tables.read().owners.get(owner).cloned()?;
         self.credential(&id).filter(|credential| credential.owner == *owner)
+    }
+
+    /// Returns the owner ID of the account that has or had this number.
+    pub(super) fn owner_by_number(&self, number: AccountNumber) -> Option<OwnerId> {
+        self.tables.read().numbers.get(&number).cloned()
     }
 
     /// Returns the name of `owner`'s credential and the combined quota for the owner's buckets, or

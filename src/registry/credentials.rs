@@ -13,6 +13,7 @@ use super::replicated_tables::{FullyReplicated, Propagation};
 use super::root::ROOT_OWNER_ID;
 use super::rows::CredentialRow;
 use super::service::Registry;
+use super::settings::policy::AccountNumber;
 use super::settings::{Quota, RateLimits};
 
 /// Minimum length of a user-supplied access key ID.
@@ -36,7 +37,9 @@ impl Registry {
         supplied: Option<(String, String)>,
     ) -> Result<Arc<Credential>, RegistryError> {
         if let Some((access_key_id, secret)) = &supplied {
-            if self.credential(access_key_id).is_some() {
+            if self.credential(access_key_id).is_some()
+                || !self.cache.accounts_with_key(access_key_id).is_empty()
+            {
                 return Err(RegistryError::CredentialExists);
             }
             check_credential(access_key_id, secret)?;
@@ -84,12 +87,18 @@ impl Registry {
         );
         let sealed_secret =
             sealed.map_err(|error| RegistryError::Internal { reason: error.to_string() })?;
-        let [first, second] = [(); 2].map(|()| hex::encode(context.entropy.next_id()));
+        let random_owner =
+            || OwnerId([(); 2].map(|()| hex::encode(context.entropy.next_id())).concat());
+        let mut owner = random_owner();
+        // Policies name accounts by a number that is derived from the owner ID.
+        while self.cache.owner_by_number(AccountNumber::of(&owner.0)).is_some() {
+            owner = random_owner();
+        }
         Ok(CredentialRow {
             version: Version::unminted(),
             access_key_id: access_key_id.to_owned(),
             sealed_secret,
-            owner: OwnerId(first + &second),
+            owner,
             name: String::new(),
             created: context.clock.wall(),
             deleted: false,
@@ -160,17 +169,21 @@ impl Registry {
         self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
     }
 
-    /// Deletes a credential. Members that are down accept the credential until they learn of the
+    /// Deletes a credential and the identities of its account. Members that are down accept the credential until they learn of the
     /// deletion.
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
-        match is_named_key_id(access_key_id) {
-            true => Err(RegistryError::NoSuchCredential),
-            false => self.delete_credential_row(access_key_id).await,
+        if is_named_key_id(access_key_id) {
+            return Err(RegistryError::NoSuchCredential);
         }
+        self.delete_credential_row(access_key_id).await?;
+        if let Some(row) = self.cache.credential_row(access_key_id).filter(|row| row.deleted) {
+            self.delete_identities(&row.owner).await;
+        }
+        Ok(())
     }
 
     /// Deletes any row of the credentials table, including the rows of named keys.
@@ -192,17 +205,22 @@ impl Registry {
 
 /// Generates a 20-character access key ID and a 40-character secret, the lengths that S3 clients
 /// expect. Both are alphanumeric, so a command line cannot mistake them for flags.
-fn generate_credential(entropy: &dyn Entropy) -> (String, String) {
-    const ID: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+pub(super) fn generate_credential(entropy: &dyn Entropy) -> (String, String) {
     const SECRET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-    let random_string = |alphabet: &[u8], count: usize| -> String {
-        let bound = alphabet.len() as u64;
-        (0..count)
-            .filter_map(|_| alphabet.get(usize::try_from(entropy.below(bound)).ok()?))
-            .map(|&byte| char::from(byte))
-            .collect()
-    };
-    (format!("QK{}", random_string(ID, 18)), random_string(SECRET, 40))
+    (random_id(entropy, "QK", 18), random_string(entropy, SECRET, 40))
+}
+
+/// Returns `prefix` followed by `length` random capital letters and digits.
+pub(super) fn random_id(entropy: &dyn Entropy, prefix: &str, length: usize) -> String {
+    format!("{prefix}{}", random_string(entropy, b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", length))
+}
+
+fn random_string(entropy: &dyn Entropy, alphabet: &[u8], length: usize) -> String {
+    let bound = alphabet.len() as u64;
+    (0..length)
+        .filter_map(|_| alphabet.get(usize::try_from(entropy.below(bound)).ok()?))
+        .map(|&byte| char::from(byte))
+        .collect()
 }
 
 /// Validates a user-supplied access key ID and secret.

@@ -1,7 +1,7 @@
 //! Encryption of stored secrets with AES-256-GCM, using a key derived from the cluster secret.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
 use crate::env::Entropy;
 
@@ -23,6 +23,8 @@ pub(super) enum SecretRole {
 
 struct DerivedKey {
     key: LessSafeKey,
+    /// The secret from which the key of each session token is derived.
+    root: Prk,
     /// Fingerprint that identifies the cluster secret to operators without revealing it.
     fingerprint: String,
 }
@@ -119,20 +121,71 @@ impl SecretBox {
     }
 }
 
+/// The length of the random value that selects the key of a session token.
+const TOKEN_SALT_BYTES: usize = 16;
+
+/// Session tokens. Clients decide how many tokens are issued, which is too many for random nonces
+/// under one key. Each token therefore has its own key, and the nonce is constant.
+impl SecretBox {
+    /// Encrypts the token of the session with the access key `id`. The result starts with its salt.
+    pub(super) fn seal_token(
+        &self,
+        role: SecretRole,
+        id: &str,
+        plaintext: &[u8],
+        entropy: &dyn Entropy,
+    ) -> Result<Vec<u8>, SecretDecryptionError> {
+        let (salt, mut sealed) = (entropy.next_id(), plaintext.to_vec());
+        let key = self.key(role).ok_or(SecretDecryptionError)?.token_key(&salt)?;
+        let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+        key.seal_in_place_append_tag(nonce, Aad::from(id.as_bytes()), &mut sealed)
+            .map_err(|_| SecretDecryptionError)?;
+        Ok([&salt[..], &sealed].concat())
+    }
+
+    /// Decrypts the output of [`SecretBox::seal_token`] with either cluster secret.
+    pub(super) fn open_token(
+        &self,
+        id: &str,
+        token: &[u8],
+    ) -> Result<Vec<u8>, SecretDecryptionError> {
+        let (salt, sealed) = token.split_first_chunk().ok_or(SecretDecryptionError)?;
+        let open = |secret: &DerivedKey| {
+            let (nonce, mut bytes) =
+                (Nonce::assume_unique_for_key([0; NONCE_LEN]), sealed.to_vec());
+            let key = secret.token_key(salt).ok()?;
+            key.open_in_place(nonce, Aad::from(id.as_bytes()), &mut bytes)
+                .ok()
+                .map(|it| it.to_vec())
+        };
+        std::iter::once(&self.current)
+            .chain(&self.previous)
+            .find_map(open)
+            .ok_or(SecretDecryptionError)
+    }
+}
+
 impl DerivedKey {
+    fn token_key(
+        &self,
+        salt: &[u8; TOKEN_SALT_BYTES],
+    ) -> Result<LessSafeKey, SecretDecryptionError> {
+        let info: [&[u8]; 2] = [b"session token v1", salt];
+        let material = self.root.expand(&info, &AES_256_GCM).map_err(|_| SecretDecryptionError)?;
+        Ok(LessSafeKey::new(UnboundKey::from(material)))
+    }
+
     fn derive(cluster_secret: &[u8]) -> Result<Self, SecretDecryptionError> {
         let extracted = Salt::new(HKDF_SHA256, b"quorate").extract(cluster_secret);
         let material = extracted
             .expand(&[b"credential secrets v1"], &AES_256_GCM)
             .map_err(|_| SecretDecryptionError)?;
+        let key = LessSafeKey::new(UnboundKey::from(material));
         let mut digest = [0; 32];
         let filled =
             extracted.expand(&[b"fingerprint"], HKDF_SHA256).and_then(|it| it.fill(&mut digest));
         filled.map_err(|_| SecretDecryptionError)?;
-        Ok(Self {
-            key: LessSafeKey::new(UnboundKey::from(material)),
-            fingerprint: hex::encode(&digest[..6]),
-        })
+        Ok(Self { key, root: extracted, fingerprint: hex::encode(&digest[..6]) })
     }
 
     fn open(&self, id: &str, sealed: &[u8]) -> Result<String, SecretDecryptionError> {

@@ -8,9 +8,9 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::types::Network;
 
-use super::MalformedPolicy;
 use super::condition_key::{ConditionContext, ConditionKey};
 use super::pattern::{Pattern, Variables, Wildcards};
+use super::{AccountNumber, MalformedPolicy};
 
 /// One condition: an operator, a condition key and the values to compare with.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +20,8 @@ pub(super) struct Condition {
     quantifier: Quantifier,
     /// Whether the condition holds if the request lacks the key.
     if_absent: bool,
+    /// Whether a release without users and roles would reject or misread the condition.
+    needs_identities: bool,
 }
 
 /// Result to assume for a condition whose key has no known value yet.
@@ -95,7 +97,23 @@ impl Condition {
             return Err(unknown());
         }
         let if_absent = if_exists || matches!(quantifier, Quantifier::None | Quantifier::All);
-        Ok(Self { condition_key, matcher, quantifier, if_absent })
+        let is_of_account = matches!(
+            condition_key,
+            ConditionKey::PrincipalAccount
+                | ConditionKey::PrincipalArn
+                | ConditionKey::ResourceAccount
+        );
+        let has_number =
+            |value: &String| value.split(':').any(|it| AccountNumber::parse(it).is_some());
+        let needs_identities = name.starts_with("Arn")
+            || matches!(condition_key, ConditionKey::Named(_))
+            || (is_of_account && values.iter().any(has_number))
+            || matcher.patterns().iter().any(Pattern::needs_identities);
+        Ok(Self { condition_key, matcher, quantifier, if_absent, needs_identities })
+    }
+
+    pub(super) const fn needs_identities(&self) -> bool {
+        self.needs_identities
     }
 
     /// Returns whether the request satisfies the condition.
@@ -126,12 +144,7 @@ impl Condition {
 
     /// Returns the number of substring searches that the patterns need ([`Pattern::searches`]).
     pub(super) fn searches(&self) -> usize {
-        match &self.matcher {
-            Matcher::Text(patterns) | Matcher::TextIgnoreCase(patterns) => {
-                patterns.iter().map(Pattern::searches).sum()
-            }
-            _ => 0,
-        }
+        self.matcher.patterns().iter().map(Pattern::searches).sum()
     }
 
     /// Returns whether the condition limits access to explicitly named callers or to a small
@@ -144,8 +157,13 @@ impl Condition {
             (ConditionKey::SourceIp, Matcher::Address(networks)) => {
                 networks.iter().all(Network::is_narrow)
             }
-            (ConditionKey::UserId | ConditionKey::PrincipalArn, Matcher::Text(patterns)) => {
-                patterns.iter().all(Pattern::is_fixed)
+            (
+                ConditionKey::UserId | ConditionKey::PrincipalAccount | ConditionKey::PrincipalArn,
+                Matcher::Text(patterns),
+            ) => patterns.iter().all(Pattern::is_fixed),
+            (ConditionKey::Named(name), Matcher::Text(patterns)) => {
+                ["aws:sourcearn", "aws:sourceaccount"].contains(&name.as_str())
+                    && patterns.iter().all(Pattern::is_fixed)
             }
             _ => false,
         }
@@ -154,7 +172,9 @@ impl Condition {
 
 /// Returns the positive form of an operator name, and whether the name was negated.
 fn split_negation(name: &str) -> (String, bool) {
-    for (negated, plain) in [("NotIpAddress", "IpAddress"), ("StringNotLike", "StringLike")] {
+    for (negated, plain) in
+        [("NotIpAddress", "IpAddress"), ("StringNotLike", "StringLike"), ("ArnNotLike", "ArnLike")]
+    {
         if name == negated {
             return (plain.to_owned(), true);
         }
@@ -166,6 +186,13 @@ fn split_negation(name: &str) -> (String, bool) {
 }
 
 impl Matcher {
+    fn patterns(&self) -> &[Pattern] {
+        match self {
+            Self::Text(patterns) | Self::TextIgnoreCase(patterns) => patterns,
+            _ => &[],
+        }
+    }
+
     fn parse(
         name: &str,
         values: &[String],
@@ -185,7 +212,7 @@ impl Matcher {
         }
         Ok(Some(match name {
             "StringEquals" => Self::Text(texts(Wildcards::Literal)?),
-            "StringLike" => Self::Text(texts(Wildcards::Enabled)?),
+            "StringLike" | "ArnLike" | "ArnEquals" => Self::Text(texts(Wildcards::Enabled)?),
             "StringEqualsIgnoreCase" => {
                 let patterns = texts(Wildcards::Literal)?.into_iter();
                 Self::TextIgnoreCase(patterns.map(Pattern::into_lowercase).collect())

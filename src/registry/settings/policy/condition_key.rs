@@ -14,15 +14,16 @@ pub enum ConditionKey {
     SecureTransport,
     /// The caller's name.
     UserName,
-    /// The caller's owner ID.
+    /// The owner ID for a root key, and the unique ID of any other caller.
     UserId,
-    /// The caller as `arn:aws:iam::<owner id>:user/<name>`.
+    /// The ARN of the user or role. A root key is `arn:aws:iam::<owner id>:user/<name>`, and also
+    /// `arn:aws:iam::<account number>:root`.
     PrincipalArn,
-    /// The type of the caller, which is `User` or `Anonymous`.
+    /// The type of the caller, which is `User`, `AssumedRole`, `FederatedUser` or `Anonymous`.
     PrincipalType,
     /// Whether the caller is an AWS service. The value is always false.
     IsAwsService,
-    /// The owner ID of the bucket.
+    /// The owner ID and the account number of the bucket's owner.
     ResourceAccount,
     /// The authentication method, which is `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
     AuthType,
@@ -54,6 +55,43 @@ pub enum ConditionKey {
     LockRemainingDays,
     /// The legal hold that the request sets: `ON` or `OFF`.
     LockLegalHold,
+    /// The owner ID and the account number of the caller's account.
+    PrincipalAccount,
+    /// A tag, a claim of a token or a parameter of an IAM or STS call, by its lowercase key.
+    Named(String),
+}
+
+/// The keys that become [`ConditionKey::Named`].
+const NAMED_KEYS: [&str; 8] = [
+    "aws:federatedprovider",
+    "aws:sourceaccount",
+    "aws:sourcearn",
+    "aws:tagkeys",
+    "aws:tokenissuetime",
+    "iam:policyarn",
+    "sts:externalid",
+    "sts:rolesessionname",
+];
+
+/// The prefixes of the keys that become [`ConditionKey::Named`]. MinIO's policies use the last two.
+const NAMED_PREFIXES: [&str; 6] = [
+    "aws:principaltag/",
+    "aws:requesttag/",
+    "aws:resourcetag/",
+    "iam:resourcetag/",
+    "jwt:",
+    "ldap:",
+];
+
+/// Returns whether a lowercase key is a [`ConditionKey::Named`].
+fn is_named(key: &str) -> bool {
+    let has_prefix = |prefix: &&str| key.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty());
+    // A claim is the issuer's URL without its scheme, a colon, and the name of the claim.
+    let is_claim = key.rsplit_once(':').is_some_and(|(issuer, claim)| {
+        let host = issuer.split([':', '/']).next().unwrap_or_default();
+        !claim.is_empty() && (host.contains('.') || host == "localhost")
+    });
+    NAMED_KEYS.contains(&key) || NAMED_PREFIXES.iter().any(has_prefix) || is_claim
 }
 
 /// The header that carries an SSE-KMS encryption context.
@@ -70,7 +108,7 @@ pub trait ConditionContext {
 const KEYS: [(&str, ConditionKey); 47] = [
     ("aws:currenttime", ConditionKey::CurrentTime),
     ("aws:epochtime", ConditionKey::EpochTime),
-    ("aws:principalaccount", ConditionKey::UserId),
+    ("aws:principalaccount", ConditionKey::PrincipalAccount),
     ("aws:principalarn", ConditionKey::PrincipalArn),
     ("aws:principalisawsservice", ConditionKey::IsAwsService),
     ("aws:principaltype", ConditionKey::PrincipalType),
@@ -126,6 +164,10 @@ const KEYS: [(&str, ConditionKey); 47] = [
 impl ConditionKey {
     /// Parses a condition key. Returns `None` if the key is not supported.
     pub(super) fn parse_key(key: &str) -> Option<Self> {
+        let lowercase = key.to_ascii_lowercase();
+        if is_named(&lowercase) {
+            return Some(Self::Named(lowercase));
+        }
         let (name, tag) = key.split_once('/').unwrap_or((key, ""));
         let name = name.to_ascii_lowercase();
         match (name.as_str(), tag) {
@@ -156,12 +198,18 @@ impl ConditionKey {
         )
     }
 
-    /// Parses a policy variable. Only single-valued keys that describe the caller can be variables.
+    /// Parses a policy variable. Only keys that describe the caller or the call can be variables. A
+    /// variable stands for the first value of its key.
     pub(super) fn parse_variable(name: &str) -> Option<Self> {
         Self::parse_key(name).filter(|condition_key| {
             matches!(
                 condition_key,
-                Self::UserName | Self::UserId | Self::PrincipalArn | Self::PrincipalType
+                Self::UserName
+                    | Self::UserId
+                    | Self::PrincipalArn
+                    | Self::PrincipalType
+                    | Self::PrincipalAccount
+                    | Self::Named(_)
             )
         })
     }

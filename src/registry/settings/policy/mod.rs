@@ -1,5 +1,5 @@
-//! Bucket policies, which implement the part of AWS's policy language that covers buckets and
-//! objects.
+//! AWS's policy language: bucket policies, the policies of users, groups, roles and sessions, and
+//! the trust policies of roles.
 //!
 //! # Invariants
 //! 1. A policy with an unsupported element is rejected when it is set ([`Policy::parse`]). An
@@ -11,9 +11,11 @@
 mod actions;
 mod condition;
 mod condition_key;
+mod identity;
 mod json;
 mod pattern;
 mod principal;
+mod requester;
 mod statement;
 
 use std::sync::Arc;
@@ -21,10 +23,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use json::Json;
-use statement::{Effect, Statement};
+use statement::{Effect, PolicyKind, Statement};
 
 pub use condition_key::{ConditionContext, ConditionKey};
+pub use identity::{IdentityPolicy, TrustPolicy};
 pub use principal::PrincipalRef;
+pub use requester::{AccountNumber, Requester};
 
 #[doc(hidden)]
 pub use crate::aliases::registry_settings_policy::*;
@@ -36,6 +40,9 @@ pub const MAX_POLICY_BYTES: usize = 20 << 10;
 /// token is a run of literal text, a `?` or a variable. For every object key in a request, each
 /// such token requires a search through a whole key or header.
 const MAX_SEARCHES: usize = 256;
+
+/// The prefix of the ARN of a bucket or an object.
+pub const S3_ARN_PREFIX: &str = "arn:aws:s3:::";
 
 /// Supported versions of the policy language. They differ only in that the newer version supports
 /// variables.
@@ -97,6 +104,47 @@ pub struct PolicyRequest<'a> {
     pub stage: EvaluationStage,
 }
 
+/// A request of any kind of caller, against which any kind of policy is evaluated.
+#[derive(Clone, Copy)]
+pub struct PolicyQuery<'a> {
+    /// The caller.
+    pub requester: Requester<'a>,
+    /// The action, such as `s3:GetObject`.
+    pub action: &'a str,
+    /// The ARN of the resource, or `None` if it is not known yet.
+    pub resource: Option<&'a str>,
+    /// Source of the values of condition keys.
+    pub facts: &'a dyn ConditionContext,
+    /// Evaluation stage, which determines how unknown values are treated.
+    pub stage: EvaluationStage,
+}
+
+/// Result of evaluating a bucket policy or a trust policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResourceDecision {
+    /// A statement explicitly denies the request.
+    Denied,
+    /// A statement allows the request to the caller itself, or to everyone.
+    AllowedForCaller,
+    /// A statement allows the request to the caller's account. A user or a role also needs an allow
+    /// in its own policies.
+    AllowedForAccount,
+    /// No statement applies to the request.
+    Silent,
+}
+
+impl From<ResourceDecision> for PolicyDecision {
+    fn from(decision: ResourceDecision) -> Self {
+        match decision {
+            ResourceDecision::Denied => Self::Denied,
+            ResourceDecision::AllowedForCaller | ResourceDecision::AllowedForAccount => {
+                Self::Allowed
+            }
+            ResourceDecision::Silent => Self::Silent,
+        }
+    }
+}
+
 /// Result of evaluating a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyDecision {
@@ -114,15 +162,7 @@ impl Policy {
     /// # Errors
     /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, MalformedPolicy> {
-        if text.len() > MAX_POLICY_BYTES {
-            let reason = "Policy exceeds the maximum allowed document size.";
-            return Err(MalformedPolicy::new(reason));
-        }
-        let statements = parse_statements(text)?;
-        if statements.iter().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
-            let reason = "Policy has too many patterns with a wildcard on both sides.";
-            return Err(MalformedPolicy::new(reason));
-        }
+        let statements = parse_within_limits(text, PolicyKind::Bucket)?;
         match statements.iter().find(|statement| !statement.is_scoped_to(bucket)) {
             Some(_) => Err(MalformedPolicy::new("Policy has invalid resource")),
             None => Ok(Self { text: text.into(), statements: Some(statements.into()) }),
@@ -151,16 +191,28 @@ impl Policy {
     /// Evaluates the policy against a request.
     #[must_use]
     pub fn opinion(&self, request: &PolicyRequest<'_>) -> PolicyDecision {
-        let Some(statements) = &self.statements else { return PolicyDecision::Denied };
-        let has_matching = |effect| {
-            let with_effect = statements.iter().filter(|statement| statement.effect == effect);
-            with_effect.into_iter().any(|statement| statement.applies(request))
-        };
-        match () {
-            () if has_matching(Effect::Deny) => PolicyDecision::Denied,
-            () if has_matching(Effect::Allow) => PolicyDecision::Allowed,
-            () => PolicyDecision::Silent,
-        }
+        let resource = request.resource.map(|name| format!("{S3_ARN_PREFIX}{name}"));
+        let PolicyRequest { who, action, facts, stage, .. } = *request;
+        let requester = who.map_or(Requester::Anonymous, Requester::Root);
+        self.evaluate(&PolicyQuery {
+            requester,
+            action,
+            resource: resource.as_deref(),
+            facts,
+            stage,
+        })
+        .into()
+    }
+
+    /// Evaluates the policy against a request of any kind of caller.
+    #[must_use]
+    pub fn evaluate(&self, query: &PolicyQuery<'_>) -> ResourceDecision {
+        evaluate(self.statements.as_deref(), query)
+    }
+
+    /// Returns whether a release without users and roles would reject or misread the policy.
+    pub(in crate::registry) fn needs_identities(&self) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(Statement::needs_identities)
     }
 
     /// Returns whether the policy uses a condition key that older nodes do not support. Those nodes
@@ -180,7 +232,7 @@ impl Policy {
 
 impl From<String> for Policy {
     fn from(text: String) -> Self {
-        let statements = parse_statements(&text).ok().map(Arc::from);
+        let statements = parse_statements(&text, PolicyKind::Bucket).ok().map(Arc::from);
         Self { text: text.into(), statements }
     }
 }
@@ -199,7 +251,39 @@ impl PartialEq for Policy {
 
 impl Eq for Policy {}
 
-fn parse_statements(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
+/// Evaluates `statements`, which are `None` for a policy that this release cannot parse.
+fn evaluate(statements: Option<&[Statement]>, query: &PolicyQuery<'_>) -> ResourceDecision {
+    let Some(statements) = statements else { return ResourceDecision::Denied };
+    let action = query.action.to_ascii_lowercase();
+    let query = PolicyQuery { action: &action, ..*query };
+    let mut decision = ResourceDecision::Silent;
+    for statement in statements.iter().filter(|statement| statement.applies(&query)) {
+        decision = match statement.effect {
+            Effect::Deny => return ResourceDecision::Denied,
+            Effect::Allow if statement.names(query.requester) => ResourceDecision::AllowedForCaller,
+            Effect::Allow if decision == ResourceDecision::Silent => {
+                ResourceDecision::AllowedForAccount
+            }
+            Effect::Allow => decision,
+        };
+    }
+    decision
+}
+
+/// Parses a new policy, which must stay within the limits on its size and on its evaluation cost.
+fn parse_within_limits(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, MalformedPolicy> {
+    if text.len() > MAX_POLICY_BYTES {
+        return Err(MalformedPolicy::new("Policy exceeds the maximum allowed document size."));
+    }
+    let statements = parse_statements(text, kind)?;
+    if statements.iter().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
+        let reason = "Policy has too many patterns with a wildcard on both sides.";
+        return Err(MalformedPolicy::new(reason));
+    }
+    Ok(statements)
+}
+
+fn parse_statements(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, MalformedPolicy> {
     let document = serde_json::from_str::<Json>(text).map_err(|error| {
         MalformedPolicy::new(format!(
             "Policies must be valid JSON without duplicate fields: {error}"
@@ -217,6 +301,8 @@ fn parse_statements(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
                 return Err(MalformedPolicy::new(reason));
             }
             ("Id", Json::Text(_)) => {}
+            // MinIO writes the field in capitals.
+            ("ID", Json::Text(_)) if kind == PolicyKind::Identity => {}
             ("Statement", Json::List(list)) => statements = Some(list),
             ("Statement", one @ Json::Map(_)) => statements = Some(vec![one]),
             (other, _) => {
@@ -231,7 +317,9 @@ fn parse_statements(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
     let mut sids = std::collections::BTreeSet::new();
     let mut parsed = Vec::with_capacity(statements.len());
     for statement in statements {
-        let statement = Statement::parse(statement, has_variables.into())?;
+        let Some(statement) = Statement::parse(statement, kind, has_variables.into())? else {
+            continue;
+        };
         let name = statement.sid.as_ref().filter(|sid| !sid.is_empty());
         if name.is_some_and(|sid| !sids.insert(sid.clone())) {
             let reason = "Statement IDs (SID) in a single policy must be unique.";
@@ -242,5 +330,7 @@ fn parse_statements(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
     Ok(parsed)
 }
 
+#[cfg(test)]
+mod identity_tests;
 #[cfg(test)]
 mod tests;

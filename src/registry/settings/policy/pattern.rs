@@ -138,6 +138,11 @@ impl Pattern {
         rest.is_empty()
     }
 
+    /// Returns whether the pattern has a variable that a release without users and roles lacks.
+    pub(super) fn needs_identities(&self) -> bool {
+        self.0.iter().any(|token| matches!(token, Token::Variable(ConditionKey::Named(_), _)))
+    }
+
     /// Returns whether the pattern matches exactly one string.
     pub(super) fn is_fixed(&self) -> bool {
         self.0.iter().all(|token| matches!(token, Token::Text(_)))

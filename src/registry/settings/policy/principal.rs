@@ -3,12 +3,19 @@
 use serde_json::Value;
 
 use super::json::Json;
-use super::{CallerIdentity, MalformedPolicy};
+use super::statement::PolicyKind;
+use super::{AccountNumber, MalformedPolicy, Requester};
 
 /// ARN prefix of an account.
 const IAM_ARN_PREFIX: &str = "arn:aws:iam::";
-/// Supported principal types. Services and external identity providers are not supported.
-const PRINCIPAL_TYPES: [&str; 2] = ["AWS", "CanonicalUser"];
+/// ARN prefix of a session of a role.
+const STS_ARN_PREFIX: &str = "arn:aws:sts::";
+
+/// The principal types that name accounts, users and roles.
+const ACCOUNT_TYPES: [&str; 2] = ["AWS", "CanonicalUser"];
+
+/// The only service that sends requests to buckets.
+const LOGGING_SERVICE: &str = "logging.s3.amazonaws.com";
 /// Length to which older releases truncated owner IDs in their output.
 const SHORT_ID_LEN: usize = 16;
 
@@ -18,54 +25,106 @@ pub(super) enum Principal {
     Anyone,
     /// Every credential of this account.
     Owner(String),
-    /// The credential of this account, provided that the credential has this name.
+    /// The user or the root credential of this account that has this name. The name may have a path.
     User(String, String),
+    /// Every session of the role of this account that has this name. The name may have a path.
+    Role(String, String),
+    /// One session of a role, as `ROLE/SESSION`.
+    RoleSession(String, String),
+    /// The holders of tokens from the OIDC provider with this ARN.
+    Federated(String),
+    /// A service, such as server access logging.
+    Service(String),
 }
 
 /// Reference to a credential in a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PrincipalRef<'a> {
-    /// An owner ID or an access key ID.
+    /// An owner ID, an account number or an access key ID.
     pub id: &'a str,
-    /// Name of the credential, if the policy specifies it.
+    /// Name of the credential or user, if the policy specifies it.
     pub name: Option<&'a str>,
 }
 
 impl Principal {
-    /// Returns whether this principal definitely identifies `caller`.
-    pub(super) fn matches(&self, caller: Option<CallerIdentity<'_>>) -> bool {
+    /// Returns whether this principal identifies `requester` or its account.
+    pub(super) fn matches(&self, requester: Requester<'_>) -> bool {
         match self {
-            Self::Anyone => true,
-            Self::Owner(id) => caller.is_some_and(|caller| caller.owner == id),
-            Self::User(id, name) => {
-                caller.is_some_and(|caller| caller.owner == id && caller.name == name)
-            }
+            Self::Owner(id) => requester.is_of_account(id),
+            _ => self.names(requester),
         }
     }
 
-    /// Returns whether this principal may identify `caller`. Older releases accepted policies that
+    /// Returns whether this principal identifies `requester` itself.
+    pub(super) fn names(&self, requester: Requester<'_>) -> bool {
+        let is_named = |listed: &str, name: &str| {
+            listed.rsplit('/').next().is_some_and(|listed| listed.eq_ignore_ascii_case(name))
+        };
+        match (self, requester) {
+            (Self::Federated(listed), Requester::Federated(arn)) => listed == arn,
+            (_, Requester::Federated(_)) => false,
+            (Self::Anyone, _) => true,
+            (Self::Service(listed), Requester::Service(name)) => listed == name,
+            (Self::Owner(id), Requester::Root(_)) => requester.is_of_account(id),
+            (Self::User(id, listed), Requester::Root(root)) => {
+                requester.is_of_account(id) && listed == root.name
+            }
+            (Self::User(id, listed), Requester::User { name, .. })
+            | (Self::Role(id, listed), Requester::Role { name, .. }) => {
+                requester.is_of_account(id) && is_named(listed, name)
+            }
+            (Self::RoleSession(id, listed), Requester::Role { name, session, .. }) => {
+                let is_listed =
+                    |(role, listed): (&str, &str)| is_named(role, name) && listed == session;
+                requester.is_of_account(id) && listed.split_once('/').is_some_and(is_listed)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether this principal may identify `requester`. Older releases accepted policies that
     /// identify callers by something other than a full owner ID. The denials in those policies must
     /// still apply.
-    pub(super) fn may_match(&self, caller: Option<CallerIdentity<'_>>) -> bool {
-        let may_match = |caller: CallerIdentity<'_>, id: &str| {
-            let is_short = id.len() >= SHORT_ID_LEN && caller.owner.starts_with(id);
-            is_short || caller.owner == id || caller.access_key_id == id
+    pub(super) fn may_match(&self, requester: Requester<'_>) -> bool {
+        let is_short = |id: &str| {
+            id.len() >= SHORT_ID_LEN && requester.owner().is_some_and(|owner| owner.starts_with(id))
         };
+        self.matches(requester)
+            || match (self, requester) {
+                (Self::Owner(id), Requester::Root(root)) => {
+                    is_short(id) || root.access_key_id == id || root.name == id
+                }
+                (Self::Owner(id), _) => is_short(id),
+                (Self::User(id, name), Requester::Root(root)) => {
+                    (is_short(id) || root.access_key_id == id) && root.name == name
+                }
+                _ => false,
+            }
+    }
+
+    pub(super) const fn is_federated(&self) -> bool {
+        matches!(self, Self::Federated(_))
+    }
+
+    /// Returns whether a release without users and roles would reject or misread the principal.
+    pub(super) fn needs_identities(&self) -> bool {
         match self {
-            Self::Anyone => true,
-            Self::Owner(id) => {
-                caller.is_some_and(|caller| may_match(caller, id) || caller.name == id)
-            }
-            Self::User(id, name) => {
-                caller.is_some_and(|caller| may_match(caller, id) && caller.name == name)
-            }
+            Self::Anyone => false,
+            Self::Owner(id) | Self::User(id, _) => AccountNumber::parse(id).is_some(),
+            Self::Role(..) | Self::RoleSession(..) | Self::Federated(_) | Self::Service(_) => true,
         }
     }
 
-    /// Parses `*`, a bare ID, `arn:aws:iam::<id>:root` or `arn:aws:iam::<id>:user/<name>`.
+    /// Parses `*`, a bare ID, or the ARN of an account, a user, a role or a session of a role.
     fn parse(text: &str) -> Option<Self> {
         if text == "*" {
             return Some(Self::Anyone);
+        }
+        if let Some((id, name)) = split_arn(text, IAM_ARN_PREFIX, "role/") {
+            return Some(Self::Role(id, name));
+        }
+        if let Some((id, name)) = split_arn(text, STS_ARN_PREFIX, "assumed-role/") {
+            return name.contains('/').then_some(Self::RoleSession(id, name));
         }
         let reference = PrincipalRef::parse(text)?;
         let id = reference.id.to_owned();
@@ -79,7 +138,10 @@ impl Principal {
     ///
     /// # Errors
     /// Returns [`MalformedPolicy`] for the first value that is not a valid principal.
-    pub(super) fn parse_list(value: Json) -> Result<Vec<Self>, MalformedPolicy> {
+    pub(super) fn parse_list(
+        value: Json,
+        policy: PolicyKind,
+    ) -> Result<Vec<Self>, MalformedPolicy> {
         let kinds = match value {
             Json::Text(text) if text == "*" => return Ok(vec![Self::Anyone]),
             Json::Map(kinds) if !kinds.is_empty() => kinds,
@@ -87,15 +149,35 @@ impl Principal {
         };
         let mut principals = Vec::new();
         for (kind, value) in kinds {
-            if !PRINCIPAL_TYPES.contains(&kind.as_str()) {
-                return Err(invalid(&kind));
-            }
+            let parse = |text: &str| match (kind.as_str(), policy) {
+                (kind, _) if ACCOUNT_TYPES.contains(&kind) => {
+                    Self::parse(text).ok_or_else(|| invalid(text))
+                }
+                ("Federated", PolicyKind::Trust) => {
+                    split_arn(text, IAM_ARN_PREFIX, "oidc-provider/")
+                        .map(|_| Self::Federated(text.to_owned()))
+                        .ok_or_else(|| invalid(text))
+                }
+                // No service assumes roles, but tools create roles that trust one.
+                ("Service", _) if policy == PolicyKind::Trust || text == LOGGING_SERVICE => {
+                    Ok(Self::Service(text.to_owned()))
+                }
+                _ => Err(invalid(&kind)),
+            };
             for text in value.into_strings().ok_or_else(|| invalid(&kind))? {
-                principals.push(Self::parse(&text).ok_or_else(|| invalid(&text))?);
+                principals.push(parse(&text)?);
             }
         }
         Ok(principals)
     }
+}
+
+/// Splits `<prefix><account number>:<kind><name>` into the account number and the name.
+fn split_arn(text: &str, prefix: &str, kind: &str) -> Option<(String, String)> {
+    let (number, resource) = text.strip_prefix(prefix)?.split_once(':')?;
+    let name =
+        resource.strip_prefix(kind).filter(|name| !name.is_empty() && !name.contains('*'))?;
+    AccountNumber::parse(number).map(|_| (number.to_owned(), name.to_owned()))
 }
 
 impl<'a> PrincipalRef<'a> {
@@ -149,15 +231,21 @@ pub(super) fn with_owner_ids(
             .filter(|(name, _)| ["Principal", "NotPrincipal"].contains(&name.as_str()))
     });
     let kinds =
-        fields.filter_map(|(_, field)| field.as_object_mut()).flat_map(|kinds| kinds.values_mut());
-    for kind in kinds {
+        fields.filter_map(|(_, field)| field.as_object_mut()).flat_map(|kinds| kinds.iter_mut());
+    for (_, kind) in kinds.filter(|(name, _)| ACCOUNT_TYPES.contains(&name.as_str())) {
         let principals: Vec<&mut Value> = match kind {
             Value::Array(list) => list.iter_mut().collect(),
             one => vec![one],
         };
         for principal in principals {
             let Some(text) = principal.as_str().filter(|text| *text != "*") else { continue };
-            let reference = PrincipalRef::parse(text).ok_or_else(|| invalid(text))?;
+            let parsed = Principal::parse(text);
+            let reference = match &parsed {
+                Some(Principal::Role(id, _) | Principal::RoleSession(id, _)) => {
+                    PrincipalRef { id, name: None }
+                }
+                _ => PrincipalRef::parse(text).ok_or_else(|| invalid(text))?,
+            };
             let owner = resolve_owner(reference).ok_or_else(|| {
                 invalid(&format!("{text} does not exist; specify an owner ID or an access key ID"))
             })?;

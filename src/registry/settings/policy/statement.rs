@@ -4,16 +4,33 @@ use super::condition::{Condition, IfUnknown};
 use super::json::Json;
 use super::pattern::{Pattern, Variables, Wildcards};
 use super::principal::Principal;
-use super::{EvaluationStage, MalformedPolicy, PolicyRequest, actions};
+use super::{EvaluationStage, MalformedPolicy, PolicyQuery, Requester, S3_ARN_PREFIX, actions};
 
-/// ARN prefix of a bucket.
-const S3_ARN_PREFIX: &str = "arn:aws:s3:::";
+/// The kind of a policy, which determines the elements of its statements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PolicyKind {
+    /// A bucket policy has principals and resources.
+    Bucket,
+    /// The policy of a user, group, role, key or session has no principals.
+    Identity,
+    /// The trust policy of a role has no resources.
+    Trust,
+}
 
 /// Effect of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     Allow,
     Deny,
+}
+
+impl Effect {
+    const fn opposite(self) -> Self {
+        match self {
+            Self::Allow => Self::Deny,
+            Self::Deny => Self::Allow,
+        }
+    }
 }
 
 /// List that may be negated, such as `Action` or `NotAction`.
@@ -25,6 +42,11 @@ struct NegatableList<T> {
 }
 
 impl<T> NegatableList<T> {
+    /// Returns the list that stands for an element that the kind of policy omits.
+    const fn everything() -> Self {
+        Self { listed: Vec::new(), is_inverted: true }
+    }
+
     fn matches(&self, predicate: impl Fn(&T) -> bool) -> bool {
         self.listed.iter().any(predicate) != self.is_inverted
     }
@@ -41,72 +63,134 @@ pub(super) struct Statement {
     conditions: Vec<Condition>,
 }
 
-impl Statement {
-    /// Parses a statement.
-    ///
-    /// # Errors
-    /// Returns [`MalformedPolicy`] for the first element that is missing, invalid or unsupported.
-    pub(super) fn parse(json: Json, variables: Variables) -> Result<Self, MalformedPolicy> {
+/// The unparsed elements of a statement.
+#[derive(Default)]
+struct Elements {
+    sid: Option<String>,
+    effect: Option<Effect>,
+    principals: Option<Element>,
+    actions: Option<Element>,
+    resources: Option<Element>,
+    conditions: Option<Json>,
+}
+
+/// The unparsed value of an element that may be negated.
+struct Element {
+    value: Json,
+    is_inverted: bool,
+}
+
+impl Element {
+    fn parse<T>(
+        self,
+        parse: impl FnOnce(Json) -> Result<Vec<T>, MalformedPolicy>,
+    ) -> Result<NegatableList<T>, MalformedPolicy> {
+        Ok(NegatableList { listed: parse(self.value)?, is_inverted: self.is_inverted })
+    }
+}
+
+impl Elements {
+    fn of(json: Json) -> Result<Self, MalformedPolicy> {
         let Json::Map(fields) = json else {
             return Err(MalformedPolicy::new("A statement must be a JSON object"));
         };
-        let missing = |name: &str| MalformedPolicy::new(format!("Missing required field {name}"));
-        let (mut sid, mut effect, mut conditions) = (None, None, Vec::new());
-        let (mut principals, mut actions, mut resources) = (None, None, None);
+        let mut elements = Self::default();
         for (name, value) in fields {
-            let is_inverted = name.starts_with("Not");
-            let is_duplicate = match name.as_str() {
+            let slot = match name.as_str() {
                 "Sid" => {
-                    sid = Some(parse_string(&name, value)?);
-                    false
+                    elements.sid = Some(parse_string(&name, value)?);
+                    continue;
                 }
                 "Effect" => {
-                    effect = Some(parse_effect(&parse_string(&name, value)?)?);
-                    false
+                    elements.effect = Some(parse_effect(&parse_string(&name, value)?)?);
+                    continue;
                 }
                 "Condition" => {
-                    conditions = parse_conditions(value, variables)?;
-                    false
+                    elements.conditions = Some(value);
+                    continue;
                 }
-                "Principal" | "NotPrincipal" => {
-                    let listed = Principal::parse_list(value)?;
-                    principals.replace(NegatableList { listed, is_inverted }).is_some()
-                }
-                "Action" | "NotAction" => {
-                    let listed = parse_actions(value)?;
-                    actions.replace(NegatableList { listed, is_inverted }).is_some()
-                }
-                "Resource" | "NotResource" => {
-                    let listed = parse_resources(value, variables)?;
-                    resources.replace(NegatableList { listed, is_inverted }).is_some()
-                }
+                "Principal" | "NotPrincipal" => &mut elements.principals,
+                "Action" | "NotAction" => &mut elements.actions,
+                "Resource" | "NotResource" => &mut elements.resources,
                 other => return Err(MalformedPolicy::new(format!("Unknown field {other}"))),
             };
-            if is_duplicate {
+            if slot.replace(Element { value, is_inverted: name.starts_with("Not") }).is_some() {
                 let reason = format!("A statement cannot have both {name} and its opposite");
                 return Err(MalformedPolicy::new(reason));
             }
         }
-        let statement = Self {
-            sid,
-            effect: effect.ok_or_else(|| missing("Effect"))?,
-            principals: principals.ok_or_else(|| missing("Principal"))?,
-            actions: actions.ok_or_else(|| missing("Action"))?,
-            resources: resources.ok_or_else(|| missing("Resource"))?,
-            conditions,
+        Ok(elements)
+    }
+}
+
+impl Statement {
+    /// Parses a statement. Returns `None` if all its actions belong to other services, in which case
+    /// it can never apply.
+    ///
+    /// # Errors
+    /// Returns [`MalformedPolicy`] for the first element that is missing, invalid or unsupported.
+    pub(super) fn parse(
+        json: Json,
+        kind: PolicyKind,
+        variables: Variables,
+    ) -> Result<Option<Self>, MalformedPolicy> {
+        let Elements { sid, effect, principals, actions, resources, conditions } =
+            Elements::of(json)?;
+        let missing = |name: &str| MalformedPolicy::new(format!("Missing required field {name}"));
+        let prohibited = |name: &str| MalformedPolicy::new(format!("Has prohibited field {name}"));
+        let effect = effect.ok_or_else(|| missing("Effect"))?;
+        let principals = match (kind, principals) {
+            (PolicyKind::Identity, None) => NegatableList::everything(),
+            (PolicyKind::Identity, Some(_)) => return Err(prohibited("Principal")),
+            (_, None) => return Err(missing("Principal")),
+            (_, Some(element)) if element.is_inverted && effect == Effect::Allow => {
+                return Err(MalformedPolicy::new("Allow with NotPrincipal is not allowed."));
+            }
+            (_, Some(element)) => element.parse(|value| Principal::parse_list(value, kind))?,
         };
-        if statement.effect == Effect::Allow && statement.principals.is_inverted {
-            return Err(MalformedPolicy::new("Allow with NotPrincipal is not allowed."));
+        let actions = actions.ok_or_else(|| missing("Action"))?;
+        // An action that is excepted from an Allow is in effect denied.
+        let on_listed = if actions.is_inverted { effect.opposite() } else { effect };
+        let actions = actions.parse(|value| parse_actions(value, kind, on_listed))?;
+        if !actions.is_inverted && !actions.listed.iter().any(actions::is_of_own_service) {
+            return Ok(None);
         }
-        Ok(statement)
+        let resources = match (kind, resources) {
+            (PolicyKind::Trust, None) => NegatableList::everything(),
+            (PolicyKind::Trust, Some(_)) => return Err(prohibited("Resource")),
+            (_, None) => return Err(missing("Resource")),
+            (_, Some(element)) => element.parse(|value| parse_resources(value, kind, variables))?,
+        };
+        let conditions = conditions.map(|value| parse_conditions(value, variables));
+        let conditions = conditions.transpose()?.unwrap_or_default();
+        let is_federated = principals.listed.iter().any(Principal::is_federated);
+        if effect == Effect::Allow && is_federated && conditions.is_empty() {
+            let reason = "A statement with a Federated principal needs a condition, for example on \
+                          the subject, because it would otherwise trust every token of the provider";
+            return Err(MalformedPolicy::new(reason));
+        }
+        Ok(Some(Self { sid, effect, principals, actions, resources, conditions }))
     }
 
     /// Returns whether every listed resource can match `bucket` or an object in it.
     pub(super) fn is_scoped_to(&self, bucket: &str) -> bool {
-        let inside = format!("{bucket}/");
+        let (bucket, inside) =
+            (format!("{S3_ARN_PREFIX}{bucket}"), format!("{S3_ARN_PREFIX}{bucket}/"));
         let concerns =
-            |pattern: &Pattern| pattern.may_match(bucket) || pattern.may_match_prefix(&inside);
+            |pattern: &Pattern| pattern.may_match(&bucket) || pattern.may_match_prefix(&inside);
         self.resources.listed.iter().all(concerns)
+    }
+
+    /// Returns whether a release without users and roles would reject or misread the statement.
+    pub(super) fn needs_identities(&self) -> bool {
+        self.principals.listed.iter().any(Principal::needs_identities)
+            || self.resources.listed.iter().any(Pattern::needs_identities)
+            || self.conditions.iter().any(Condition::needs_identities)
+    }
+
+    /// Returns whether the statement lists `requester` itself or everyone, and not only its account.
+    pub(super) fn names(&self, requester: Requester<'_>) -> bool {
+        self.principals.matches(|principal| principal.names(requester))
     }
 
     /// Returns the number of substring searches that the patterns need ([`Pattern::searches`]).
@@ -121,8 +205,8 @@ impl Statement {
         self.conditions.iter().any(Condition::has_recent_key)
     }
 
-    /// Returns whether the statement applies to the request.
-    pub(super) fn applies(&self, request: &PolicyRequest<'_>) -> bool {
+    /// Returns whether the statement applies to the request, whose action must be in lowercase.
+    pub(super) fn applies(&self, request: &PolicyQuery<'_>) -> bool {
         // The early stage resolves unknown values in the caller's favor. The final stage resolves
         // them against the caller.
         let unknown =
@@ -132,14 +216,13 @@ impl Statement {
                 (EvaluationStage::Early, Effect::Deny)
                 | (EvaluationStage::Final, Effect::Allow) => IfUnknown::Fails,
             };
-        let action = request.action.to_ascii_lowercase();
         let denies = self.effect == Effect::Deny && !self.principals.is_inverted;
         let matches_caller = |principal: &Principal| match denies {
-            true => principal.may_match(request.who),
-            false => principal.matches(request.who),
+            true => principal.may_match(request.requester),
+            false => principal.matches(request.requester),
         };
         self.principals.matches(matches_caller)
-            && self.actions.matches(|pattern| pattern.matches_text(&action, request.facts))
+            && self.actions.matches(|pattern| pattern.matches_text(request.action, request.facts))
             && request.resource.map_or(unknown == IfUnknown::Holds, |resource| {
                 self.resources.matches(|pattern| pattern.matches_text(resource, request.facts))
             })
@@ -169,7 +252,12 @@ fn parse_effect(text: &str) -> Result<Effect, MalformedPolicy> {
     }
 }
 
-fn parse_actions(value: Json) -> Result<Vec<Pattern>, MalformedPolicy> {
+/// Parses the actions to which a statement gives `effect`.
+fn parse_actions(
+    value: Json,
+    kind: PolicyKind,
+    effect: Effect,
+) -> Result<Vec<Pattern>, MalformedPolicy> {
     let invalid =
         |detail: &str| MalformedPolicy::new(format!("Policy has invalid action: {detail}"));
     let texts = value
@@ -178,24 +266,38 @@ fn parse_actions(value: Json) -> Result<Vec<Pattern>, MalformedPolicy> {
     let parse = |text: &String| {
         let pattern =
             Pattern::parse(text, Wildcards::Enabled, Variables::Disabled)?.into_lowercase();
-        let matches_any = actions::all_actions().any(|action| pattern.may_match(&action));
-        if matches_any { Ok(pattern) } else { Err(invalid(text)) }
+        let is_valid = match kind {
+            PolicyKind::Bucket => actions::all_actions().any(|action| pattern.may_match(&action)),
+            PolicyKind::Trust => pattern.may_match_prefix("sts:"),
+            PolicyKind::Identity
+                if effect == Effect::Deny
+                    && actions::is_unenforced(&text.to_ascii_lowercase(), &pattern) =>
+            {
+                return Err(invalid(&format!("{text} is not enforced, so it cannot be denied")));
+            }
+            PolicyKind::Identity => text == "*" || text.contains(':'),
+        };
+        if is_valid { Ok(pattern) } else { Err(invalid(text)) }
     };
     texts.iter().map(parse).collect()
 }
 
-fn parse_resources(value: Json, variables: Variables) -> Result<Vec<Pattern>, MalformedPolicy> {
+fn parse_resources(
+    value: Json,
+    kind: PolicyKind,
+    variables: Variables,
+) -> Result<Vec<Pattern>, MalformedPolicy> {
     let invalid =
         |detail: &str| MalformedPolicy::new(format!("Policy has invalid resource: {detail}"));
     let texts = value
         .into_strings()
         .ok_or_else(|| invalid("it must be a string or an array of strings"))?;
-    let parse = |text: &String| match text.as_str() {
-        "*" => Pattern::parse(text, Wildcards::Enabled, variables),
-        text => {
-            let named = text.strip_prefix(S3_ARN_PREFIX).filter(|name| !name.is_empty());
-            Pattern::parse(named.ok_or_else(|| invalid(text))?, Wildcards::Enabled, variables)
-        }
+    let prefix = if kind == PolicyKind::Bucket { S3_ARN_PREFIX } else { "arn:" };
+    let parse = |text: &String| match text == "*"
+        || text.strip_prefix(prefix).is_some_and(|name| !name.is_empty())
+    {
+        true => Pattern::parse(text, Wildcards::Enabled, variables),
+        false => Err(invalid(text)),
     };
     texts.iter().map(parse).collect()
 }
