@@ -47,7 +47,7 @@ pub(crate) enum Authentication {
 /// An authenticated caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Identity {
-    /// The kind of caller: `root`, `user`, `role` or `operator`.
+    /// The kind of caller: `root`, `user`, `role`, `external` or `operator`.
     #[serde(rename = "type")]
     pub(crate) kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -33,7 +33,8 @@ mod tests;
 pub(crate) use destination::{Destination, Sink, SinkError};
 pub(crate) use event::{Api, Authentication, DeletedKey, Event, Identity, clipped};
 pub(crate) use notes::{
-    claimed_key, error, issued_key, note, object, omit, operation, operator, resource, via_console,
+    auth_error, claimed_key, error, issued_key, note, object, omit, operation, operator, principal,
+    resource, via_console,
 };
 pub(crate) use recorder::{Observer, Recorder, RecorderConfig};
 

@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::auth::{AuthCode, AuthError};
+use crate::registry::Principal;
+
 use super::event::{Api, Event, Identity, clipped};
 
 /// The `type` of a caller that presented the admin token.
@@ -51,6 +54,19 @@ pub(crate) fn error(code: impl Into<Cow<'static, str>>) {
     note(|event| event.error = Some(code.into()));
 }
 
+/// Records the authenticated caller.
+pub(crate) fn principal(principal: &Principal) {
+    note(|event| {
+        event.identify(Identity {
+            kind: principal.kind().name(),
+            account: Some(principal.account().0.clone()),
+            arn: Some(principal.arn()),
+            access_key_id: Some(principal.access_key_id().to_owned()),
+            parent_access_key_id: principal.parent_access_key_id().map(str::to_owned),
+        });
+    });
+}
+
 /// Records that the caller presented the admin token.
 pub(crate) fn operator() {
     note(|event| event.identify(Identity { kind: OPERATOR, ..Identity::default() }));
@@ -60,6 +76,14 @@ pub(crate) fn operator() {
 /// be a secret that was entered in the wrong field.
 pub(crate) fn claimed_key(access_key_id: &str) {
     note(|event| event.claimed_access_key_id = Some(clipped(access_key_id)));
+}
+
+/// Records the access key of an authentication error, if the signature for that key was wrong.
+pub(crate) fn auth_error(error: &AuthError) {
+    let key = error.details.iter().find(|(name, _)| *name == "AWSAccessKeyId");
+    if let Some((_, id)) = key.filter(|_| error.code == AuthCode::SignatureDoesNotMatch) {
+        claimed_key(id);
+    }
 }
 
 /// Records the ID of the access key or session that the request created.

@@ -115,10 +115,7 @@ impl KvError {
 
 impl From<AuthError> for KvError {
     fn from(error: AuthError) -> Self {
-        let key = error.details.iter().find(|(name, _)| *name == "AWSAccessKeyId");
-        if let Some((_, id)) = key.filter(|_| error.code == AuthCode::SignatureDoesNotMatch) {
-            crate::audit::claimed_key(id);
-        }
+        crate::audit::auth_error(&error);
         let kind = match error.code {
             AuthCode::InvalidAccessKeyId
             | AuthCode::SignatureDoesNotMatch
