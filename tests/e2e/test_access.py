@@ -251,7 +251,7 @@ def test_what_is_not_served_is_refused_and_never_ignored(s3, bucket):
                 "Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms:dsse"}}]
             },
         ),
-        lambda: s3.put_object(**put, WebsiteRedirectLocation="/x"),
+        lambda: s3.get_object_torrent(Bucket=put["Bucket"], Key=put["Key"]),
         lambda: s3.put_bucket_acl(Bucket=bucket, ACL="log-delivery-write"),
     ):
         with refused("NotImplemented", status=501):

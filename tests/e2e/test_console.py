@@ -409,6 +409,8 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     both = {"And": {"Prefix": "a/", "Tags": [{"Key": "k", "Value": "1"}], "ObjectSizeGreaterThan": 5}}
     rule = {"ID": "kept", "Status": "Enabled", "Filter": both, "Expiration": {"Days": 30}}
     s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    site = {"IndexDocument": {"Suffix": "index.html"}, "RoutingRules": [{"Redirect": {"ReplaceKeyWith": "a"}}]}
+    s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration=site)
     tab.go(at("settings", bucket=bucket))
 
     def change(title, add=None, typed=(), chosen=(), is_asked=False):
@@ -429,6 +431,7 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
 
     change("Lifecycle", typed={"Prefix": "b/", "Expire current versions after (days)": "7"}, is_asked=True)
     change("CORS", "Add rule", {"Allowed origins": "https://a.org, https://b.org", "Max age (seconds)": "60"})
+    change("Static website", typed={"Error document": "404.html"})
     change("Bucket policy", "Add statement", {"Principal": "*"})
     change("Tags", "Add tag", {"Key": "team", "Value": "a b"})
     change("Default encryption", chosen={"Encryption type": "AES256"})
@@ -441,6 +444,7 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [changed]
     cors = {"AllowedMethods": ["GET"], "AllowedOrigins": ["https://a.org", "https://b.org"], "MaxAgeSeconds": 60}
     assert s3.get_bucket_cors(Bucket=bucket)["CORSRules"] == [cors]
+    assert s3.get_bucket_website(Bucket=bucket).items() >= {**site, "ErrorDocument": {"Key": "404.html"}}.items()
     assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == [{"Key": "team", "Value": "a b"}]
     assert "AES256" in str(s3.get_bucket_encryption(Bucket=bucket))
     lock = s3.get_object_lock_configuration(Bucket=bucket)["ObjectLockConfiguration"]

@@ -28,6 +28,7 @@ FOUND = {
     },
     "opendal": {
         "refused": True,
+        "appended": "one two",
         "end": "cc",
         "type": "text/plain",
         "read": "1",

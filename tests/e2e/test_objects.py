@@ -424,3 +424,13 @@ def test_a_digest_after_the_bytes_may_be_wished_for_and_need_not_come(cluster, s
     status, headers, body = send(cluster.nodes[0], "GET", f"/{bucket}/k", {"x-amz-te": "append-md5"})
 
     assert (status, headers["x-amz-transfer-encoding"], body) == (200, None, b"x")
+
+
+def test_no_object_needs_to_be_restored(s3, bucket):
+    where = {"Bucket": bucket, "Key": "archived"}
+    with refused("NoSuchKey", status=404):
+        s3.restore_object(**where, RestoreRequest={"Days": 1})
+    s3.put_object(**where, Body=b"readable", StorageClass="GLACIER")
+
+    with refused("InvalidObjectState", status=403):
+        s3.restore_object(**where, RestoreRequest={"Days": 1})

@@ -139,9 +139,14 @@ def opendal():
     with bucket.open("big", "rb") as big:
         big.seek(11 * MIB - 2)
         end = big.read().decode()
+    for line in (b"one ", b"two"):
+        bucket.write("log", line, append=True)
+    appended = bucket.read("log").decode()
+    bucket.delete("log")
     stat = bucket.stat("a/small")
     found = {
         "refused": refused,
+        "appended": appended,
         "end": end,
         "type": stat.content_type,
         "read": bucket.read("copy").decode(),
