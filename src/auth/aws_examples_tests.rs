@@ -206,9 +206,8 @@ fn each_failure_returns_the_aws_error_code() {
         (signed_get(), "20130524T001501Z", "RequestTimeTooSkewed"),
         (signed_get(), "20130523T234459Z", "RequestTimeTooSkewed"),
         (signed_get().header("x-amz-meta-a", "unsigned"), DATE, "AccessDenied"),
-        (signed_get().header("x-amz-security-token", "t"), DATE, "InvalidToken"),
-        // An empty token is not rejected as invalid. This request fails because the header is
-        // unsigned.
+        // A token must be signed like any other header, even if it is empty.
+        (signed_get().header("x-amz-security-token", "t"), DATE, "AccessDenied"),
         (signed_get().header("x-amz-security-token", ""), DATE, "AccessDenied"),
     ] {
         let error = authenticate(builder, at(now)).err().unwrap();

@@ -6,6 +6,9 @@ use super::request_parts::RequestParts;
 
 /// The only supported algorithm of Signature Version 4.
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+/// The service in the scope of an S3 signature.
+pub(super) const S3_SERVICE: &str = "s3";
+
 /// Maximum number of signed headers. It exceeds what any client sends and bounds the work that a
 /// malicious request can cause.
 const SIGNED_HEADERS_MAX: usize = 128;
@@ -19,23 +22,26 @@ pub(super) struct Scope<'a> {
     pub(super) day: &'a str,
     /// The region that the client signed for.
     pub(super) region: &'a str,
+    /// The service that the client signed for.
+    pub(super) service: &'a str,
     /// The date, region, service and terminator, exactly as signed.
     pub(super) text: &'a str,
 }
 
 impl<'a> Scope<'a> {
-    /// Parses the value of a `Credential` field. Returns `None` if it is malformed.
-    pub(super) fn parse(credential: &'a str) -> Option<Self> {
+    /// Parses the value of a `Credential` field. Returns `None` if it is malformed, or if it is not
+    /// for the service `expected`.
+    pub(super) fn parse(credential: &'a str, expected: &str) -> Option<Self> {
         // Split from the right, because only the access key ID may contain slashes.
         let mut parts = credential.rsplitn(5, '/');
         let (terminator, service) = (parts.next()?, parts.next()?);
         let (region, day, access_key_id) = (parts.next()?, parts.next()?, parts.next()?);
         let day_is_valid = day.len() == 8 && day.bytes().all(|byte| byte.is_ascii_digit());
-        if terminator != "aws4_request" || service != "s3" || !day_is_valid {
+        if terminator != "aws4_request" || service != expected || !day_is_valid {
             return None;
         }
         let text = credential.get(access_key_id.len() + 1..)?;
-        Some(Self { access_key_id, day, region, text })
+        Some(Self { access_key_id, day, region, service, text })
     }
 }
 
@@ -55,7 +61,7 @@ impl<'a> SignatureFields<'a> {
     ///
     /// # Errors
     /// Returns `AuthorizationHeaderMalformed` if a field is missing or invalid.
-    pub(super) fn from_header(value: &'a str) -> Result<Self, AuthError> {
+    pub(super) fn from_header(value: &'a str, service: &str) -> Result<Self, AuthError> {
         let malformed = |reason: &str| {
             let message = format!("The authorization header is malformed; {reason}.");
             AuthError::with(AuthCode::AuthorizationHeaderMalformed, message)
@@ -69,8 +75,9 @@ impl<'a> SignatureFields<'a> {
         let credential = field("Credential").ok_or_else(|| missing("the Credential"))?;
         let signed = field("SignedHeaders").ok_or_else(|| missing("the SignedHeaders list"))?;
         let signature = field("Signature").ok_or_else(|| missing("the Signature"))?;
-        let scope = Scope::parse(credential).ok_or_else(|| {
-            malformed("the Credential is mal-formed; expecting \"<AKID>/YYYYMMDD/REGION/s3/aws4_request\"")
+        let scope = Scope::parse(credential, service).ok_or_else(|| {
+            let expected = format!("<AKID>/YYYYMMDD/REGION/{service}/aws4_request");
+            malformed(&format!("the Credential is mal-formed; expecting \"{expected}\""))
         })?;
         let signed = split_signed(signed).ok_or_else(|| malformed("too many signed headers"))?;
         Ok(Self { scope, signed, signature })
@@ -80,7 +87,7 @@ impl<'a> SignatureFields<'a> {
     ///
     /// # Errors
     /// Returns `AuthorizationQueryParametersError` if a parameter is missing or invalid.
-    pub(super) fn from_query(request: &'a RequestParts) -> Result<Self, AuthError> {
+    pub(super) fn from_query(request: &'a RequestParts, service: &str) -> Result<Self, AuthError> {
         let malformed = |reason: &str| {
             AuthError::with(AuthCode::AuthorizationQueryParametersError, reason.to_owned())
         };
@@ -96,11 +103,9 @@ impl<'a> SignatureFields<'a> {
         if parameter("X-Amz-Algorithm")? != ALGORITHM {
             return Err(malformed("X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\""));
         }
-        let scope = Scope::parse(parameter("X-Amz-Credential")?).ok_or_else(|| {
-            malformed(
-                "Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; \
-                 expecting \"<AKID>/YYYYMMDD/REGION/s3/aws4_request\".",
-            )
+        let scope = Scope::parse(parameter("X-Amz-Credential")?, service).ok_or_else(|| {
+            malformed(&format!("Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; \
+                 expecting \"<AKID>/YYYYMMDD/REGION/{service}/aws4_request\"."))
         })?;
         let signed = split_signed(parameter("X-Amz-SignedHeaders")?)
             .ok_or_else(|| malformed("X-Amz-SignedHeaders lists too many headers"))?;
@@ -112,8 +117,8 @@ impl<'a> SignatureFields<'a> {
 /// untrusted until the signature has been verified.
 pub(crate) fn signed_region(request: &RequestParts) -> Option<&str> {
     let parsed = match request.header("authorization") {
-        Some(value) => SignatureFields::from_header(value),
-        None => SignatureFields::from_query(request),
+        Some(value) => SignatureFields::from_header(value, S3_SERVICE),
+        None => SignatureFields::from_query(request, S3_SERVICE),
     };
     Some(parsed.ok()?.scope.region)
 }
@@ -137,7 +142,7 @@ mod tests {
                  SignedHeaders=host;range,{gap}Signature=abc"
             );
 
-            let parsed = SignatureFields::from_header(&header).unwrap();
+            let parsed = SignatureFields::from_header(&header, "s3").unwrap();
 
             assert_eq!((parsed.scope.access_key_id, parsed.scope.region), ("AK", "us-east-1"));
             assert_eq!(parsed.scope.text, "20130524/us-east-1/s3/aws4_request");
@@ -148,8 +153,8 @@ mod tests {
     proptest! {
         #[test]
         fn the_parser_never_panics(rest: String) {
-            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 {rest}")));
-            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 Credential={rest},SignedHeaders=,Signature=")));
+            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 {rest}"), "s3"));
+            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 Credential={rest},SignedHeaders=,Signature="), "s3"));
         }
     }
 }

@@ -31,6 +31,7 @@ codes! {
         "The authorization header is malformed.";
     AuthorizationQueryParametersError "AuthorizationQueryParametersError"
         "The authorization query parameters are malformed.";
+    ExpiredToken "ExpiredToken" "The provided token has expired.";
     InvalidAccessKeyId "InvalidAccessKeyId"
         "The access key id you provided does not exist in our records.";
     InvalidArgument "InvalidArgument" "Invalid argument.";
@@ -41,6 +42,7 @@ codes! {
         "A header or query you provided implies functionality that is not implemented.";
     RequestTimeTooSkewed "RequestTimeTooSkewed"
         "The difference between the request time and the server's time is too large.";
+    ServiceUnavailable "ServiceUnavailable" "The credentials cannot be verified yet.";
     SignatureDoesNotMatch "SignatureDoesNotMatch"
         "The request signature we calculated does not match the signature you provided. Check \
          your key and signing method.";
@@ -79,6 +81,11 @@ impl AuthError {
         Self::with(AuthCode::InvalidArgument, message)
             .detail("ArgumentName", name)
             .detail("ArgumentValue", value)
+    }
+
+    /// Creates the error for an access key ID that does not exist.
+    pub(crate) fn unknown_key(id: &str) -> Self {
+        Self::new(AuthCode::InvalidAccessKeyId).detail("AWSAccessKeyId", id)
     }
 
     /// Creates a `NotImplemented` error for an unsupported header.

@@ -21,10 +21,19 @@ struct CachedKey {
 /// Signing keys indexed by access key ID, date and region.
 #[derive(Default)]
 pub(super) struct KeyCache {
-    keys: Mutex<BTreeMap<(String, String, String), CachedKey>>,
+    long_term: Keys,
+    /// The keys of sessions. Clients can create any number of sessions, which must not evict the keys
+    /// of other clients.
+    temporary: Keys,
 }
 
+type Keys = Mutex<BTreeMap<(String, String, String), CachedKey>>;
+
 impl KeyCache {
+    fn keys_for(&self, credential: &impl SigningCredential) -> &Keys {
+        if credential.is_temporary() { &self.temporary } else { &self.long_term }
+    }
+
     /// Returns the signing key for the credential, date and region. On a cache miss, the key is
     /// derived but not cached.
     pub(super) fn key(
@@ -38,7 +47,7 @@ impl KeyCache {
         // Compare the secret, because a credential may have been deleted and recreated with the
         // same ID.
         let cached = self
-            .keys
+            .keys_for(credential)
             .lock()
             .get(&name)
             .filter(|cached| cached.secret == secret)
@@ -59,7 +68,7 @@ impl KeyCache {
             return;
         }
         let name = (credential.access_key_id().to_owned(), day.to_owned(), region.to_owned());
-        let mut keys = self.keys.lock();
+        let mut keys = self.keys_for(credential).lock();
         if keys.get(&name).is_some_and(|cached| cached.secret == credential.secret_access_key()) {
             return;
         }

@@ -15,9 +15,11 @@ pub(crate) mod dates;
 mod error;
 mod host;
 mod key_cache;
+mod lookup;
 pub(crate) mod percent;
 mod presigned_v2;
 mod request_parts;
+mod service;
 mod signature;
 mod signed_policy;
 mod signer;
@@ -26,6 +28,7 @@ mod verify;
 
 pub(crate) use credential_scope::signed_region;
 pub(crate) use error::{AuthCode, AuthError};
+pub(crate) use lookup::{KeyLookup, session_token};
 pub(crate) use host::{bucket_domain_splits, bucket_of_host, is_root_domain, normalize_host};
 #[cfg(test)]
 pub(crate) use presigned_v2::SIGNED_PARAMETERS;

@@ -18,6 +18,7 @@ use ring::hmac;
 
 use super::canonical::signed_text;
 use super::error::{AuthCode, AuthError};
+use super::lookup::{KeyLookup, session_token};
 use super::percent;
 use super::request_parts::RequestParts;
 use super::verify::{Authenticated, Payload, SigningCredential, expired};
@@ -87,11 +88,11 @@ pub(crate) const SIGNED_PARAMETERS: [&str; 54] = [
 /// # Errors
 /// Returns `InvalidAccessKeyId` or `SignatureDoesNotMatch`, or `AccessDenied` if the URL has
 /// expired or is ambiguous.
-pub(super) fn authenticate<C: SigningCredential>(
+pub(super) fn authenticate<L: KeyLookup>(
     request: &RequestParts,
     now: i64,
-    find: impl Fn(&str) -> Option<Arc<C>>,
-) -> Result<Authenticated<C>, AuthError> {
+    find: L,
+) -> Result<Authenticated<L::Credential>, AuthError> {
     let id = request.query.get("AWSAccessKeyId").unwrap_or_default();
     let signature = request.query.get("Signature").unwrap_or_default();
     if request.header("x-amz-content-sha256").is_some_and(|hash| hash != "UNSIGNED-PAYLOAD") {
@@ -107,8 +108,7 @@ pub(super) fn authenticate<C: SigningCredential>(
     if now > end {
         return Err(expired(end, now));
     }
-    let credential = find(id)
-        .ok_or_else(|| AuthError::new(AuthCode::InvalidAccessKeyId).detail("AWSAccessKeyId", id))?;
+    let credential = find.find(id, session_token(request)?)?;
     let key = hmac::Key::new(
         hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         credential.secret_access_key().as_bytes(),

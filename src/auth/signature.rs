@@ -3,6 +3,7 @@
 use ring::hmac;
 
 use super::canonical::EMPTY_SHA256;
+use super::credential_scope::S3_SERVICE;
 use super::error::{AuthCode, AuthError};
 
 /// The signing key for one credential, date and region. It must never be printed.
@@ -10,14 +11,19 @@ use super::error::{AuthCode, AuthError};
 pub(crate) struct SigningKey(hmac::Key);
 
 impl SigningKey {
-    /// Derives the key for `day` (`YYYYMMDD`) and `region`.
+    /// Derives the S3 key for `day` (`YYYYMMDD`) and `region`.
     pub(crate) fn derive(secret: &str, day: &str, region: &str) -> Self {
+        Self::for_service(secret, day, region, S3_SERVICE)
+    }
+
+    /// Works like [`SigningKey::derive`] for any service.
+    pub(super) fn for_service(secret: &str, day: &str, region: &str, service: &str) -> Self {
         let step = |key: &[u8], text: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes())
         };
         let day = step(format!("AWS4{secret}").as_bytes(), day);
         let region = step(day.as_ref(), region);
-        let service = step(region.as_ref(), "s3");
+        let service = step(region.as_ref(), service);
         let last = step(service.as_ref(), "aws4_request");
         Self(hmac::Key::new(hmac::HMAC_SHA256, last.as_ref()))
     }

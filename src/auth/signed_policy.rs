@@ -7,8 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 
-use super::credential_scope::{ALGORITHM, Scope};
+use super::credential_scope::{ALGORITHM, S3_SERVICE, Scope};
 use super::error::{AuthCode, AuthError};
+use super::lookup::{KeyLookup, TOKEN_NAME};
 use super::verify::{Authenticator, SigningCredential};
 
 impl Authenticator {
@@ -18,22 +19,16 @@ impl Authenticator {
     /// # Errors
     /// Returns `InvalidArgument` if a field is missing or malformed, and `InvalidAccessKeyId` or
     /// `SignatureDoesNotMatch` if verification fails.
-    pub(crate) fn authenticate_policy<'a, C: SigningCredential>(
+    pub(crate) fn authenticate_policy<'a, L: KeyLookup>(
         &self,
         policy: &str,
         field: impl Fn(&str) -> Option<&'a str>,
-        find: impl Fn(&str) -> Option<Arc<C>>,
-    ) -> Result<Arc<C>, AuthError> {
-        if field("x-amz-security-token").is_some_and(|token| !token.is_empty()) {
-            return Err(AuthCode::InvalidToken.into());
-        }
+        find: L,
+    ) -> Result<Arc<L::Credential>, AuthError> {
+        let token = field(TOKEN_NAME).filter(|token| !token.is_empty());
         let required_field =
             |name: &str| field(&name.to_ascii_lowercase()).ok_or_else(|| missing(name));
-        let find_credential = |id: &str| {
-            find(id).ok_or_else(|| {
-                AuthError::new(AuthCode::InvalidAccessKeyId).detail("AWSAccessKeyId", id)
-            })
-        };
+        let find_credential = |id: &str| find.find(id, token);
         if field("x-amz-algorithm").is_none() && field("x-amz-signature").is_none() {
             let credential = find_credential(required_field("AWSAccessKeyId")?)?;
             return match verify_version_2(&*credential, policy, required_field("Signature")?) {
@@ -47,7 +42,7 @@ impl Authenticator {
             return Err(AuthError::argument("X-Amz-Algorithm", algorithm, message));
         }
         let credential_field = required_field("X-Amz-Credential")?;
-        let scope = Scope::parse(credential_field).ok_or_else(|| {
+        let scope = Scope::parse(credential_field, S3_SERVICE).ok_or_else(|| {
             let message = "The Credential is mal-formed; expecting \
                            \"<AKID>/YYYYMMDD/REGION/s3/aws4_request\".";
             AuthError::argument("X-Amz-Credential", credential_field, message)

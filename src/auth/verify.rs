@@ -5,10 +5,11 @@ use std::sync::Arc;
 use http::header;
 
 use super::canonical::{self, HeaderTransit};
-use super::credential_scope::{ALGORITHM, Scope, SignatureFields};
+use super::credential_scope::{ALGORITHM, S3_SERVICE, Scope, SignatureFields};
 use super::dates;
 use super::error::{AuthCode, AuthError};
 use super::key_cache::KeyCache;
+use super::lookup::{KeyLookup, session_token};
 use super::presigned_v2;
 use super::request_parts::RequestParts;
 use super::signature::{ChunkVerifier, SigningKey};
@@ -40,6 +41,10 @@ pub(crate) trait SigningCredential {
 
     /// Returns the secret access key.
     fn secret_access_key(&self) -> &str;
+    /// Returns whether the credential belongs to a session.
+    fn is_temporary(&self) -> bool {
+        false
+    }
 }
 
 /// The result of a successful signature verification.
@@ -64,20 +69,16 @@ impl Authenticator {
     }
 
     /// Verifies the signature of `request` at time `now` (Unix seconds). `find` looks up a
-    /// credential by access key ID.
+    /// credential by its access key ID and session token.
     ///
     /// # Errors
     /// Returns the AWS error code for the failure, or `AccessDenied` if the request is not signed.
-    pub(crate) fn authenticate<C: SigningCredential>(
+    pub(crate) fn authenticate<L: KeyLookup>(
         &self,
         request: &RequestParts,
         now: i64,
-        find: impl Fn(&str) -> Option<Arc<C>>,
-    ) -> Result<Authenticated<C>, AuthError> {
-        let query_token = request.query.get("X-Amz-Security-Token").unwrap_or_default();
-        if request.has_nonempty_header("x-amz-security-token") || !query_token.is_empty() {
-            return Err(AuthCode::InvalidToken.into());
-        }
+        find: L,
+    ) -> Result<Authenticated<L::Credential>, AuthError> {
         let header = request.headers.get_all(header::AUTHORIZATION);
         let in_query = ["X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential"]
             .iter()
@@ -97,17 +98,17 @@ impl Authenticator {
         }
     }
 
-    fn authenticate_header<C: SigningCredential>(
+    fn authenticate_header<L: KeyLookup>(
         &self,
         request: &RequestParts,
         value: &str,
         now: i64,
-        find: impl Fn(&str) -> Option<Arc<C>>,
-    ) -> Result<Authenticated<C>, AuthError> {
+        find: L,
+    ) -> Result<Authenticated<L::Credential>, AuthError> {
         if !value.starts_with(ALGORITHM) {
             return Err(unsupported(value));
         }
-        let fields = SignatureFields::from_header(value)?;
+        let fields = SignatureFields::from_header(value, S3_SERVICE)?;
         self.check_region(request, &fields, AuthCode::AuthorizationHeaderMalformed)?;
         let date = header_date(request)?;
         if !date.starts_with(fields.scope.day) {
@@ -127,13 +128,13 @@ impl Authenticator {
         Ok(Authenticated { credential, payload })
     }
 
-    fn authenticate_query<C: SigningCredential>(
+    fn authenticate_query<L: KeyLookup>(
         &self,
         request: &RequestParts,
         now: i64,
-        find: impl Fn(&str) -> Option<Arc<C>>,
-    ) -> Result<Authenticated<C>, AuthError> {
-        let fields = SignatureFields::from_query(request)?;
+        find: L,
+    ) -> Result<Authenticated<L::Credential>, AuthError> {
+        let fields = SignatureFields::from_query(request, S3_SERVICE)?;
         self.check_region(request, &fields, AuthCode::AuthorizationQueryParametersError)?;
         let date = request.query.get("X-Amz-Date").unwrap_or_default();
         check_expiry(request, &fields, date, now)?;
@@ -153,20 +154,20 @@ impl Authenticator {
         Ok(Authenticated { credential, payload })
     }
 
-    fn verify_signature<C: SigningCredential>(
+    pub(super) fn verify_signature<L: KeyLookup>(
         &self,
         request: &RequestParts,
         fields: &SignatureFields<'_>,
         date: &str,
         payload_hash: &str,
-        find: impl Fn(&str) -> Option<Arc<C>>,
-    ) -> Result<(Arc<C>, SigningKey), AuthError> {
+        find: L,
+    ) -> Result<(Arc<L::Credential>, SigningKey), AuthError> {
         let scope = &fields.scope;
-        let credential = find(scope.access_key_id).ok_or_else(|| {
-            AuthError::new(AuthCode::InvalidAccessKeyId)
-                .detail("AWSAccessKeyId", scope.access_key_id)
-        })?;
-        let key = self.keys.key(&*credential, scope.day, scope.region);
+        let credential = find.find(scope.access_key_id, session_token(request)?)?;
+        let key = match scope.service {
+            S3_SERVICE => self.keys.key(&*credential, scope.day, scope.region),
+            service => SigningKey::for_service(credential.secret_access_key(), scope.day, scope.region, service),
+        };
         let text = |transit| {
             let hash = canonical::hash(request, (&fields.signed, transit), payload_hash);
             canonical::string_to_sign(date, scope.text, &hash)
@@ -184,7 +185,9 @@ impl Authenticator {
                 .detail("StringToSign", text)
                 .detail("CanonicalRequest", canonical));
         }
-        self.keys.insert(&*credential, scope.day, scope.region, &key);
+        if scope.service == S3_SERVICE {
+ self.keys.insert(&*credential, scope.day, scope.region, &key);
+}
         Ok((credential, key))
     }
 
@@ -223,7 +226,7 @@ fn multiple_mechanisms() -> AuthError {
     AuthError::with(AuthCode::InvalidArgument, message)
 }
 
-fn unsupported(value: &str) -> AuthError {
+pub(super) fn unsupported(value: &str) -> AuthError {
     let message = "The authorization mechanism you have provided is not supported. Please use \
                    AWS4-HMAC-SHA256.";
     let known = value.starts_with("AWS ") || value.starts_with("AWS4-");
@@ -235,7 +238,7 @@ fn unsupported(value: &str) -> AuthError {
 
 /// Returns the request date in ISO 8601 basic format, from `x-amz-date` if present and otherwise
 /// from `Date`.
-fn header_date(request: &RequestParts) -> Result<String, AuthError> {
+pub(super) fn header_date(request: &RequestParts) -> Result<String, AuthError> {
     let missing = || {
         AuthError::with(
             AuthCode::AccessDenied,
@@ -251,7 +254,7 @@ fn header_date(request: &RequestParts) -> Result<String, AuthError> {
     seconds.and_then(dates::basic).ok_or_else(missing)
 }
 
-fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {
+pub(super) fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {
     if (now - date).abs() <= SKEW_SECONDS_MAX {
         return Ok(());
     }
@@ -261,7 +264,7 @@ fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {
         .detail("MaxAllowedSkewMilliseconds", "900000"))
 }
 
-fn check_expiry(
+pub(super) fn check_expiry(
     request: &RequestParts,
     fields: &SignatureFields<'_>,
     date: &str,

@@ -241,6 +241,14 @@ mutations! {
     EraseSplitOffRow = "erase-split-off-row",
     /// A range gets all of its missing replicas in one step.
     WidenAtOnce = "widen-at-once",
+    /// A user or a role has all rights of its account.
+    UserActsAsAccount = "user-acts-as-account",
+    /// The policy of a session or of an access key does not narrow its rights.
+    IgnoreSessionPolicy = "ignore-session-policy",
+    /// A deny in a policy of a user, a group or a role is skipped.
+    IgnoreIdentityDeny = "ignore-identity-deny",
+    /// A session outlives its revocation.
+    IgnoreRevocation = "ignore-revocation",
 }
 
 #[cfg(not(feature = "mutations"))]

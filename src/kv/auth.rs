@@ -6,9 +6,9 @@ use std::sync::Arc;
 use http::header;
 use ring::digest::{Digest, SHA256, digest};
 
-use crate::auth::{Authenticated, Authenticator, Payload, RequestParts};
+use crate::auth::{Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential, session_token};
 use crate::http::Caller;
-use crate::registry::{Credential, Registry};
+use crate::registry::{Principal, Registry};
 
 use super::error::{Kind, KvError};
 
@@ -21,8 +21,8 @@ pub(super) fn authenticate(
     parts: &RequestParts,
     now: i64,
     caller: Option<Caller>,
-) -> Result<Authenticated<Credential>, KvError> {
-    let find = |id: &str| registry.credential(id);
+) -> Result<Authenticated<Principal>, KvError> {
+    let find = registry.principals();
     let signed = parts.query.has("X-Amz-Signature") || parts.query.has("X-Amz-Credential");
     let value = parts.headers.get(header::AUTHORIZATION);
     let Some(value) = value else {
@@ -36,7 +36,8 @@ pub(super) fn authenticate(
     match parse_bearer(value.as_bytes()) {
         None => Ok(authenticator.authenticate(parts, now, find)?),
         Some(token) => {
-            let credential = verify_bearer(token, caller, find)?;
+            let session = session_token(parts)?;
+            let credential = verify_bearer(token, caller, |id| find.find(id, session).ok())?;
             Ok(Authenticated { credential, payload: Payload::Unsigned })
         }
     }
@@ -47,11 +48,11 @@ fn parse_bearer(value: &[u8]) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
 }
 
-fn verify_bearer(
+fn verify_bearer<C: SigningCredential>(
     token: &[u8],
     caller: Option<Caller>,
-    find: impl Fn(&str) -> Option<Arc<Credential>>,
-) -> Result<Arc<Credential>, KvError> {
+    find: impl Fn(&str) -> Option<Arc<C>>,
+) -> Result<Arc<C>, KvError> {
     if !caller.is_some_and(|caller| caller.is_private()) {
         let message = "bearer tokens are accepted only over TLS or loopback, because they could be \
              intercepted; use HTTPS or sign the request";
@@ -64,7 +65,7 @@ fn verify_bearer(
         KvError::new(Kind::AccessDenied, message)
     })?;
     let credential = find(id).ok_or_else(invalid)?;
-    let same = constant_time_eq(&hash(&credential.secret_access_key), &hash(secret));
+    let same = constant_time_eq(&hash(credential.secret_access_key()), &hash(secret));
     if same { Ok(credential) } else { Err(invalid()) }
 }
 

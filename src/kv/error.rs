@@ -120,7 +120,9 @@ impl From<AuthError> for KvError {
             AuthCode::InvalidAccessKeyId
             | AuthCode::SignatureDoesNotMatch
             | AuthCode::RequestTimeTooSkewed
+            | AuthCode::ExpiredToken
             | AuthCode::AccessDenied => Kind::AccessDenied,
+            AuthCode::ServiceUnavailable => Kind::Unavailable,
             AuthCode::NotImplemented => Kind::NotImplemented,
             AuthCode::AuthorizationHeaderMalformed
             | AuthCode::AuthorizationQueryParametersError

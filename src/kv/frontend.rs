@@ -17,8 +17,8 @@ use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
 use crate::http::{Caller, Limits};
 use crate::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
-use crate::registry::settings::Right;
-use crate::registry::{BucketRecord, Credential, Registry};
+use crate::registry::iam::CallContext;
+use crate::registry::{BucketRecord, Principal};
 use crate::replication::Outcome;
 
 use super::admission::Admission;
@@ -28,7 +28,7 @@ use super::rate_limits::{pace_response, pace_write, request_kind};
 use super::response::{self, KvResponse};
 use super::route::{Operation, Route, route};
 use super::value::Target;
-use super::{metrics, openapi, request, scan, value};
+use super::{access, metrics, openapi, request, scan, value};
 
 /// The time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ struct AuthorizedRequest {
     route: Route,
     request_parts: RequestParts,
     bucket: Arc<BucketRecord>,
-    credential: Arc<Credential>,
+    credential: Arc<Principal>,
     payload: Payload,
 }
 
@@ -177,11 +177,10 @@ impl KvFrontend {
         let Authenticated { credential, payload } =
             authenticate(verifiers, &request_parts, now, caller)?;
         request::check(route.operation, &request_parts)?;
-        let right = route.operation.right();
-        let bucket =
-            authorize_bucket(shared.catalog.directory(), &credential, &route.bucket, right);
+        let call = || CallContext::new(shared.clock.wall(), caller);
+        let bucket = access::authorize(shared.catalog.directory(), &credential, (&route, &request_parts), call);
         // The account also pays for a denied request, but the bucket does not.
-        let tenants = Tenants::new(Some(&credential.owner), bucket.as_deref().ok());
+        let tenants = Tenants::new(Some(credential.account()), bucket.as_deref().ok());
         self.limiter.admit(tenants, request_kind(route.operation))?;
         let bucket = bucket?;
         Ok(AuthorizedRequest { route, request_parts, bucket, credential, payload })
@@ -192,7 +191,7 @@ impl KvFrontend {
         let catalog = &self.shared.catalog;
         let level = request::level(&request_parts, &bucket)?;
         let (limiter, tenants) =
-            (&self.limiter, Tenants::new(Some(&credential.owner), Some(&*bucket)));
+            (&self.limiter, Tenants::new(Some(credential.account()), Some(&*bucket)));
         if route.operation == Operation::Scan {
             let page = scan::scan((catalog, &bucket), &request_parts, level).await?;
             return pace_response(limiter, tenants, page);
@@ -207,7 +206,7 @@ impl KvFrontend {
                 if let Some(length) = length.filter(|length| *length <= KV_VALUE_MAX.0) {
                     pace_write(limiter, tenants, length, Footprint::Request).await?;
                 }
-                let _permit = self.shared.admission.admit_value(&credential.owner)?;
+                let _permit = self.shared.admission.admit_value(credential.account())?;
                 let value = self.body(&request_parts, body, &payload).await?;
                 if length.is_none() {
                     pace_write(limiter, tenants, value.len() as u64, Footprint::Buffer).await?;
@@ -274,23 +273,6 @@ impl KvFrontend {
             _ => Ok(value),
         }
     }
-}
-
-/// Returns the bucket if the caller owns it or was granted `right` by the operator. Bucket policies
-/// and ACLs apply only to S3 objects and grant no access to this API.
-fn authorize_bucket(
-    registry: &Registry,
-    caller: &Credential,
-    name: &str,
-    right: Right,
-) -> Result<Arc<BucketRecord>, KvError> {
-    let bucket = registry.bucket(name).ok_or(CatalogError::NoSuchBucket)?;
-    if bucket.lets(&caller.owner, right) {
-        return Ok(bucket);
-    }
-    let message = "access denied: the bucket belongs to another account, and this credential has no grant \
-         for the operation";
-    Err(KvError::new(Kind::AccessDenied, message))
 }
 
 /// Removes the body for a HEAD request, and sets `content-length` to the length of the removed

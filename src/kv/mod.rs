@@ -13,6 +13,7 @@
 //! 5. The memory of a request is bounded. A write holds one value, a read holds the values of one
 //!    key, and a scan with values holds `scan::PAGE_BYTES_MAX` plus the values of one more key.
 
+mod access;
 mod admission;
 mod auth;
 mod error;

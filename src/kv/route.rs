@@ -61,6 +61,16 @@ impl Operation {
         }
     }
 
+    /// Returns the action that an identity policy must allow.
+    pub(super) const fn action(self) -> &'static str {
+        match self {
+            Self::Get | Self::Head | Self::Document => "kv:GetValue",
+            Self::Put => "kv:PutValue",
+            Self::Delete => "kv:DeleteValue",
+            Self::Scan => "kv:ListKeys",
+        }
+    }
+
     /// Returns the query parameters that the operation accepts.
     pub(super) const fn parameters(self) -> &'static [&'static str] {
         match self {

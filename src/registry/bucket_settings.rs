@@ -55,6 +55,11 @@ impl Registry {
         if change.is_unknown_to_old_releases() {
             self.require_setting_support()?;
         }
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) = &change
+            && policy.needs_identities()
+        {
+            self.require_identity_support("policies that name users, roles or account numbers")?;
+        }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }

@@ -293,6 +293,8 @@ impl From<AuthError> for S3Error {
             AuthCode::AccessDenied => Code::AccessDenied,
             AuthCode::AuthorizationHeaderMalformed => Code::AuthorizationHeaderMalformed,
             AuthCode::AuthorizationQueryParametersError => Code::AuthorizationQueryParametersError,
+            AuthCode::ExpiredToken => Code::ExpiredToken,
+            AuthCode::ServiceUnavailable => Code::ServiceUnavailable,
             AuthCode::InvalidAccessKeyId => Code::InvalidAccessKeyId,
             AuthCode::InvalidArgument => Code::InvalidArgument,
             AuthCode::InvalidRequest => Code::InvalidRequest,

@@ -277,7 +277,7 @@ impl S3Frontend {
             // A form without a policy is an anonymous request.
             None => (Caller::Anonymous, None),
             Some(policy) => {
-                let find = |id: &str| shared.catalog.directory().credential(id);
+                let find = shared.catalog.directory().principals();
                 let signer = shared.authenticator.authenticate_policy(
                     policy,
                     |name| form.field(name),
@@ -384,7 +384,7 @@ impl S3Frontend {
         if let Some(payload) = auth::unsigned_payload(request)? {
             return Ok((Caller::Anonymous, payload));
         }
-        let find = |id: &str| self.shared.catalog.directory().credential(id);
+        let find = self.shared.catalog.directory().principals();
         let now = dates::seconds(now);
         let Authenticated { credential, payload } =
             self.shared.authenticator.authenticate(request, now, find)?;

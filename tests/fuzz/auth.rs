@@ -84,7 +84,7 @@ fn credentials_and_dates() {
     ];
     Target::text("credentials and dates", corpus.map(str::to_owned), DICTIONARY).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
-        let has_valid_fields = SignatureFields::from_header(text).is_ok();
+        let has_valid_fields = SignatureFields::from_header(text, "s3").is_ok();
         let basic = dates::parse_basic(text).map(|seconds| dates::basic(seconds).is_some());
         let http = dates::parse_http(text).map(|seconds| dates::basic(seconds).is_some());
         let decoded = percent::decode(text);

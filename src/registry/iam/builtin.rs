@@ -24,7 +24,7 @@ const DEFINITIONS: [(&str, &str, &[&str]); 11] = [
     (
         "KeyValueReadOnlyAccess",
         "Allows reading and listing values.",
-        &["kv:GetValue", "kv:ListKeys"],
+        &["kv:GetValue", "kv:ListKeys", "kv:ScanValues"],
     ),
     (
         "readonly",

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::auth::{AuthCode, AuthError, KeyLookup};
 use crate::env::UnixMillis;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::cache::RegistryCache;
@@ -140,6 +141,11 @@ impl RegistryCache {
 }
 
 impl Registry {
+    /// Returns the lookup that an [`Authenticator`](crate::auth::Authenticator) needs.
+    pub(crate) const fn principals(&self) -> Principals<'_> {
+        Principals(self)
+    }
+
     /// Returns the principal that an access key ID and an optional session token identify. The caller
     /// must still verify that the request was signed with the principal's secret.
     ///
@@ -152,5 +158,22 @@ impl Registry {
     ) -> Result<Arc<Principal>, PrincipalError> {
         let now = self.coordinator.site().clock.wall();
         self.cache.principal(access_key_id, token, now).map(Arc::new)
+    }
+}
+
+/// The lookup of principals for signature verification.
+#[derive(Clone, Copy)]
+pub(crate) struct Principals<'a>(&'a Registry);
+
+impl KeyLookup for Principals<'_> {
+    type Credential = Principal;
+
+    fn find(&self, id: &str, token: Option<&str>) -> Result<Arc<Principal>, AuthError> {
+        self.0.principal(id, token).map_err(|error| match error {
+            PrincipalError::UnknownKey => AuthError::unknown_key(id),
+            PrincipalError::InvalidToken => AuthCode::InvalidToken.into(),
+            PrincipalError::ExpiredToken => AuthCode::ExpiredToken.into(),
+            PrincipalError::Behind => AuthError::with(AuthCode::ServiceUnavailable, error.to_string()),
+        })
     }
 }

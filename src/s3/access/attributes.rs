@@ -10,7 +10,7 @@ use crate::env::UnixMillis;
 use crate::http::Caller as Peer;
 use crate::registry::settings::Tags;
 use crate::registry::settings::lifecycle::DAY;
-use crate::registry::settings::policy::{ConditionContext, ConditionKey};
+use crate::registry::settings::policy::{AccountNumber, ConditionContext, ConditionKey};
 use crate::s3::dates;
 use crate::s3::ops::lock_headers;
 use crate::s3::request::Request;
@@ -172,19 +172,17 @@ impl ConditionContext for ConditionKeyValues<'_> {
             ConditionKey::SecureTransport => {
                 one(peer.is_some_and(|peer| peer.encrypted).to_string())
             }
-            ConditionKey::UserName => known_values(principal.map(|principal| principal.name)),
-            ConditionKey::UserId => known_values(principal.map(|principal| principal.owner)),
-            ConditionKey::PrincipalArn => {
-                let arn = principal.map(|principal| {
-                    format!("arn:aws:iam::{}:user/{}", principal.owner, principal.name)
-                });
-                Some(arn.into_iter().collect())
-            }
-            ConditionKey::PrincipalType => {
-                one(principal.map_or("Anonymous", |_| "User").to_owned())
+            ConditionKey::PrincipalType if principal.is_none() => one("Anonymous".to_owned()),
+            ConditionKey::UserName
+            | ConditionKey::UserId
+            | ConditionKey::PrincipalAccount
+            | ConditionKey::PrincipalArn
+            | ConditionKey::PrincipalType
+            | ConditionKey::Named(_) => {
+                Some(principal.map(|it| it.condition_values(condition_key)).unwrap_or_default())
             }
             ConditionKey::IsAwsService => one("false".to_owned()),
-            ConditionKey::ResourceAccount => one(self.bucket_owner.to_owned()),
+            ConditionKey::ResourceAccount => Some(vec![self.bucket_owner.to_owned(), AccountNumber::of(self.bucket_owner).to_string()]),
             ConditionKey::AuthType => known_values(principal.map(|_| auth_type(request))),
             ConditionKey::SignatureVersion => {
                 known_values(principal.map(|_| signature_version(request)))

@@ -1,16 +1,6 @@
 //! The authorizer, which makes every access decision for buckets and objects.
 //!
-//! # Evaluation order
-//! 1. A deny in the bucket policy applies to every caller, including the bucket owner. Policy
-//!    management is the exception: the owner can always manage the policy, and no other caller can.
-//! 2. An allow in the bucket policy grants access, with two exceptions. If the bucket restricts
-//!    public policies, a public policy grants nothing to other accounts. A policy also grants no
-//!    access to an object of another account, because the bucket owner lacks that access.
-//! 3. Owners have access to their own resources. The bucket owner may act on the bucket, its keys
-//!    and their tags, and an object owner may act on the object. The operator can also grant some
-//!    of the bucket owner's rights to another account (an *operator grant*).
-//! 4. ACLs grant the permissions that they list, unless ACLs are disabled.
-//! 5. Everything else is denied.
+//! [`AccessContext`] evaluates the rules, and this module decides when each rule can be evaluated.
 //!
 //! # Invariants
 //! 1. Operations obtain buckets and objects only from an [`Access`], and only [`authorize`] creates
@@ -23,8 +13,8 @@
 use std::sync::Arc;
 
 use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
-use crate::registry::settings::policy::{EvaluationStage, PolicyDecision, PolicyRequest};
-use crate::registry::settings::{GroupGrants, Tags};
+use crate::registry::settings::Tags;
+use crate::registry::settings::policy::AccountNumber;
 use crate::registry::{BucketRecord, OwnerId, Registry};
 use crate::replication::Level;
 use crate::s3::error::{Code, S3Error};
@@ -35,206 +25,12 @@ use crate::s3::ops::lock_headers::{self, HOLD_HEADER, RETENTION_HEADERS};
 use crate::s3::ops::version;
 use crate::s3::request::headers::LEVEL_HEADER;
 
-use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes, UploadState};
+use super::account_actions;
+use super::attributes::{RequestAttributes, UploadState};
 use super::caller::Caller;
-use super::permission::{Action, ActionTarget, GrantingAcl, Requirement, requirement};
+use super::context::{AccessContext, ObjectState};
+use super::permission::{Action, Requirement, requirement};
 use super::upload_creation::UploadCreation;
-
-/// The state of the object to which an access check applies.
-#[derive(Clone, Copy, Debug)]
-enum ObjectState<'a> {
-    /// The object has not been read yet. An action passes if at least one object could allow it.
-    Unread,
-    /// The object does not exist.
-    Absent,
-    /// The object exists and has these settings.
-    Found(&'a ObjectSettings),
-    /// Any possible object. An action is denied if some object could deny it. This state guards
-    /// only information that listings also reveal, so the bucket owner counts as the owner of every
-    /// object.
-    Any,
-}
-
-/// The inputs of an access decision for one caller and one bucket.
-#[derive(Clone)]
-struct AccessContext {
-    bucket: Arc<BucketRecord>,
-    caller: Caller,
-    key: Option<String>,
-    /// The version specified by the request, by its copy source, or by an entry of its document.
-    version: Option<VersionId>,
-    /// The ETag that an entry of the request document requires the object to have.
-    etag: Option<String>,
-    attributes: RequestAttributes,
-}
-
-impl AccessContext {
-    /// Returns a copy of this context for another key and version.
-    fn for_key(&self, key: &str, version: Option<VersionId>) -> Self {
-        Self { key: Some(key.to_owned()), version, ..self.clone() }
-    }
-
-    /// Returns whether the caller acts for the bucket owner, either as the owner or through an
-    /// operator grant.
-    fn acts_for_owner(&self, action: Action) -> bool {
-        self.caller.owner().is_some_and(|owner| self.bucket.lets(owner, action.right()))
-    }
-
-    fn allows(&self, action: Action, object: ObjectState<'_>) -> bool {
-        let settings = &self.bucket.settings;
-        let for_owner = self.acts_for_owner(action);
-        if action.manages_policy() {
-            return for_owner;
-        }
-        let policy = settings.policy.as_ref();
-        match self.policy_decision(action, object) {
-            PolicyDecision::Denied => return false,
-            PolicyDecision::Allowed => {
-                let restricted = settings.blocked().restrict_public_buckets
-                    && policy.is_some_and(|policy| policy.is_public());
-                // If object ownership was never configured, follow the AWS default, under which the
-                // bucket owner owns every object.
-                let is_ownership_set = self.bucket.settings.ownership.is_some();
-                let has_other_owner = is_ownership_set
-                    && action.target() == ActionTarget::OwnObject
-                    && self.may_have_other_owner(object);
-                if (for_owner || !restricted) && !has_other_owner {
-                    return true;
-                }
-            }
-            PolicyDecision::Silent => {}
-        }
-        let owns = match action.target() {
-            ActionTarget::Bucket | ActionTarget::Key | ActionTarget::Object => for_owner,
-            ActionTarget::OwnObject => self.owns(action, object),
-        };
-        owns || self.acl_allows(action, object)
-            || action.implied_by().is_some_and(|other| self.allows(other, object))
-    }
-
-    fn policy_decision(&self, action: Action, object: ObjectState<'_>) -> PolicyDecision {
-        let Some(policy) = &self.bucket.settings.policy else { return PolicyDecision::Silent };
-        let key = self.key.as_deref();
-        let (object_view, stage) = match object {
-            ObjectState::Unread if action.needs_object() => {
-                (ObjectView::Unread, EvaluationStage::Early)
-            }
-            // The keys are in the request document, which has not been read yet.
-            ObjectState::Unread if key.is_none() && action.target() != ActionTarget::Bucket => {
-                (ObjectView::NoKey, EvaluationStage::Early)
-            }
-            ObjectState::Unread => (ObjectView::Irrelevant, EvaluationStage::Final),
-            ObjectState::Absent => {
-                (ObjectView::Missing(key.unwrap_or_default()), EvaluationStage::Final)
-            }
-            ObjectState::Found(settings) => {
-                (ObjectView::Tags(&settings.tags), EvaluationStage::Final)
-            }
-            ObjectState::Any => (ObjectView::Unread, EvaluationStage::Final),
-        };
-        let upload = self.attributes.upload.as_ref().filter(|_| action == Action::PutObject);
-        let stage = if matches!(upload, Some(UploadState::Unread)) {
-            EvaluationStage::Early
-        } else {
-            stage
-        };
-        let name = self.bucket.name.as_str();
-        let resource = match action.target() {
-            ActionTarget::Bucket => Some(name.to_owned()),
-            ActionTarget::Key | ActionTarget::Object | ActionTarget::OwnObject => {
-                key.map(|key| format!("{name}/{key}"))
-            }
-        };
-        let key_values = ConditionKeyValues {
-            attributes: &self.attributes,
-            caller: &self.caller,
-            bucket_owner: &self.bucket.owner.0,
-            object_view,
-            version: self.version,
-            etag: self.etag.as_deref(),
-            upload,
-        };
-        policy.opinion(&PolicyRequest {
-            who: self.caller.principal(),
-            action: action.name(),
-            resource: resource.as_deref(),
-            facts: &key_values,
-            stage,
-        })
-    }
-
-    /// Returns the owner of the object if ACLs are enabled and the object does not belong to the
-    /// bucket owner.
-    fn other_owner<'a>(&self, object: ObjectState<'a>) -> Option<&'a OwnerId> {
-        let ObjectState::Found(settings) = object else { return None };
-        let acls_enabled = self.bucket.settings.heeds_acls();
-        settings.owner.as_ref().filter(|owner| acls_enabled && **owner != self.bucket.owner)
-    }
-
-    fn may_have_other_owner(&self, object: ObjectState<'_>) -> bool {
-        match object {
-            ObjectState::Any => self.bucket.settings.heeds_acls(),
-            object => self.other_owner(object).is_some(),
-        }
-    }
-
-    /// Returns whether the object belongs to the caller or to the owner for whom the caller acts.
-    fn owns(&self, action: Action, object: ObjectState<'_>) -> bool {
-        if let Some(owner) = self.other_owner(object) {
-            return self.caller.owner() == Some(owner);
-        }
-        let may_be_own = matches!(object, ObjectState::Unread)
-            && self.bucket.settings.heeds_acls()
-            && self.caller.owner().is_some();
-        may_be_own || self.acts_for_owner(action)
-    }
-
-    fn acl_allows(&self, action: Action, object: ObjectState<'_>) -> bool {
-        let settings = &self.bucket.settings;
-        if !settings.heeds_acls() {
-            return false;
-        }
-        let groups = match settings.blocked().ignore_public_acls {
-            true => GroupGrants::Ignored,
-            false => GroupGrants::Heeded,
-        };
-        let caller = self.caller.owner();
-        match (action.granting_acl(), object) {
-            (GrantingAcl::Neither, _)
-            | (GrantingAcl::OfObject(_), ObjectState::Absent | ObjectState::Any) => false,
-            (GrantingAcl::OfBucket(permission), _) => {
-                settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
-            }
-            (GrantingAcl::OfObject(_), ObjectState::Unread) => {
-                caller.is_some() || groups == GroupGrants::Heeded
-            }
-            (GrantingAcl::OfObject(permission), ObjectState::Found(settings)) => {
-                settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
-            }
-        }
-    }
-
-    fn check(&self, action: Action, object: ObjectState<'_>) -> Result<(), S3Error> {
-        if self.allows(action, object) { Ok(()) } else { Err(Code::AccessDenied.into()) }
-    }
-
-    /// Rejects a request that would be denied for every object and key.
-    fn check_early(&self, action: Action, pending: PendingCheck) -> Result<(), S3Error> {
-        // An entry of the document may specify a version, which requires a different action.
-        let of_version = pending == PendingCheck::ByKey
-            && self.allows(action.for_version(), ObjectState::Unread);
-        if of_version { Ok(()) } else { self.check(action, ObjectState::Unread) }
-    }
-
-    /// Rejects a write that has ACL headers if the policy denies setting an ACL.
-    fn check_new_acl(&self) -> Result<(), S3Error> {
-        let mut names = self.attributes.request.headers.keys();
-        let denied = names.any(|name| acl::is_header(name.as_str()))
-            && self.policy_decision(Action::ShareNewObject, ObjectState::Unread)
-                == PolicyDecision::Denied;
-        if denied { Err(Code::AccessDenied.into()) } else { Ok(()) }
-    }
-}
 
 /// The further checks that a permit requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,6 +43,16 @@ enum PendingCheck {
     ByKey,
     /// The request must be checked against the creation of its multipart upload.
     ByUpload,
+}
+
+impl AccessContext {
+    /// Rejects a request that would be denied for every object and key.
+    fn check_early(&self, action: Action, pending: PendingCheck) -> Result<(), S3Error> {
+        // An entry of the document may specify a version, which requires a different action.
+        let of_version = pending == PendingCheck::ByKey
+            && self.allows(action.for_version(), ObjectState::Unread);
+        if of_version { Ok(()) } else { self.check(action, ObjectState::Unread) }
+    }
 }
 
 /// Permission for a caller to perform one action in a bucket, possibly subject to further checks.
@@ -320,8 +126,7 @@ impl Permit {
     /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
     /// `AccessDenied` otherwise.
     pub(crate) fn missing_object_error(&self) -> S3Error {
-        let denied = self.context.policy_decision(self.action, ObjectState::Absent)
-            == PolicyDecision::Denied;
+        let denied = self.context.is_denied(self.action, ObjectState::Absent);
         match !denied && self.context.allows(Action::ListBucket, ObjectState::Absent) {
             true => Code::NoSuchKey.into(),
             false => Code::AccessDenied.into(),
@@ -484,9 +289,10 @@ pub(crate) fn authorize(
     };
     attributes.upload = operation.targets_upload().then_some(UploadState::Unread);
     let (action, pending) = match requirement(operation) {
-        Requirement::Nothing => return Ok(Access::default()),
-        Requirement::Signature if caller.owner().is_some() => return Ok(Access::default()),
-        Requirement::Signature => return Err(Code::AccessDenied.into()),
+        Requirement::Signature if caller.owner().is_none() => return Err(Code::AccessDenied.into()),
+        Requirement::Nothing | Requirement::Signature => {
+            return account_actions::check(caller, operation, &attributes).map(|()| Access::default());
+        }
         Requirement::Permission(action) if action.needs_object() => {
             (action, PendingCheck::ByObject)
         }
@@ -582,7 +388,8 @@ fn expected_bucket(
     let bucket = registry
         .bucket(name)
         .ok_or_else(|| S3Error::new(Code::NoSuchBucket).detail("BucketName", name))?;
-    match expected.is_none_or(|owner| owner == bucket.owner.0) {
+    let is_owner = |id: &str| id == bucket.owner.0 || id == AccountNumber::of(&bucket.owner.0).to_string();
+    match expected.is_none_or(is_owner) {
         true => Ok(bucket),
         false => Err(Code::AccessDenied.into()),
     }

@@ -23,13 +23,13 @@ use crate::s3::request::{FormSignature, Request};
 const OWNER: &str = "o";
 
 fn signed(owner: &str) -> Caller {
-    Caller::Signed(Arc::new(Credential {
+    Caller::Signed(Arc::new(Arc::new(Credential {
         access_key_id: format!("QK{owner}"),
         secret_access_key: "hush".into(),
         owner: OwnerId(owner.into()),
         name: format!("name-of-{owner}"),
         created: UnixMillis(0),
-    }))
+    }).into()))
 }
 
 fn request(method: &str, uri: &str) -> Request {

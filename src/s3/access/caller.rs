@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::registry::settings::policy::CallerIdentity;
-use crate::registry::{Credential, OwnerId};
+use crate::registry::settings::policy::Requester;
+use crate::registry::{OwnerId, Principal};
 
 /// The owner ID that AWS assigns to objects written by anonymous requests.
 const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
@@ -11,19 +11,17 @@ const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 /// The sender of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// The holder of this credential. The request's signature has been verified.
-    Signed(Arc<Credential>),
+    /// A root key, a user or a session. The request's signature has been verified.
+    Signed(Arc<Principal>),
     /// An unknown sender. The request has no signature.
     Anonymous,
 }
 
 impl Caller {
-    /// Returns the caller's owner ID, or `None` for an anonymous caller.
+    /// Returns the owner ID of the caller's account, or `None` for an anonymous caller. The caller may
+    /// have fewer rights than its account.
     pub(crate) fn owner(&self) -> Option<&OwnerId> {
-        match self {
-            Self::Signed(credential) => Some(&credential.owner),
-            Self::Anonymous => None,
-        }
+        self.principal().map(Principal::account)
     }
 
     /// Returns the owner ID to record for objects that the caller writes.
@@ -31,15 +29,21 @@ impl Caller {
         self.owner().cloned().unwrap_or_else(|| OwnerId(ANONYMOUS.to_owned()))
     }
 
-    /// Returns the caller as a policy principal, or `None` for an anonymous caller.
-    pub(crate) fn principal(&self) -> Option<CallerIdentity<'_>> {
+    /// Returns the authenticated principal, or `None` for an anonymous caller.
+    pub(crate) fn principal(&self) -> Option<&Principal> {
         match self {
-            Self::Signed(credential) => Some(CallerIdentity {
-                owner: &credential.owner.0,
-                name: &credential.name,
-                access_key_id: &credential.access_key_id,
-            }),
+            Self::Signed(principal) => Some(principal),
             Self::Anonymous => None,
         }
+    }
+
+    /// Returns the principal if policies of its own limit it within its account.
+    pub(super) fn limited(&self) -> Option<&Principal> {
+        self.principal().filter(|principal| !principal.has_all_rights())
+    }
+
+    /// Returns the caller in the form that the principals of a policy are matched against.
+    pub(super) fn requester(&self) -> Requester<'_> {
+        self.principal().map_or(Requester::Anonymous, Principal::requester)
     }
 }

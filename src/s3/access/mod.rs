@@ -5,9 +5,11 @@
 //! ([`attributes`], [`upload_creation`]). Operations reach stored objects through [`objects`],
 //! which applies the checks that depend on the object.
 
+mod account_actions;
 pub(super) mod attributes;
 pub(super) mod authorize;
 pub(super) mod caller;
+mod context;
 pub(super) mod objects;
 pub(super) mod permission;
 pub(super) mod upload_creation;

@@ -192,7 +192,7 @@ impl Action {
 /// The authorization that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requirement {
-    /// No authorization. The operation concerns only the caller's own account.
+    /// No permission on a bucket. The operation concerns only the caller's own account.
     Nothing,
     /// Any valid signature. The operation concerns only the caller's own account.
     Signature,

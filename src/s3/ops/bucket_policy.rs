@@ -64,13 +64,19 @@ impl PutBucketPolicy {
     }
 }
 
-/// Resolves a policy principal, given as an owner ID or an access key ID, to an owner ID. Returns
+/// Resolves a policy principal, given as an owner ID, an account number or an access key ID, to a
+/// permanent ID. Returns
 /// `None` if it is unknown.
 fn resolve_principal(
     principal: PrincipalRef<'_>,
     bucket: &BucketRecord,
     registry: &Registry,
 ) -> Option<String> {
+    // An account number stays in the policy. The user or role that it names need not exist yet.
+    if let Some(owner) = registry.account_by_number(principal.id) {
+        let exists = owner == bucket.owner || registry.credential_of(&owner).is_some();
+        return exists.then(|| principal.id.to_owned());
+    }
     let owner = OwnerId(principal.id.to_owned());
     let credential = registry.credential_of(&owner).or_else(|| registry.credential(principal.id));
     match principal.name {

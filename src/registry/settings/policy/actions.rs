@@ -92,11 +92,12 @@ pub(super) fn all_actions() -> impl Iterator<Item = String> {
 
 /// Further actions of the services `s3` and `kv` that an identity policy may deny. The cluster either
 /// enforces such a denial or never performs the action.
-const IDENTITY_ACTIONS: [&str; 16] = [
+const IDENTITY_ACTIONS: [&str; 17] = [
     "kv:deletevalue",
     "kv:getvalue",
     "kv:listkeys",
     "kv:putvalue",
+    "kv:scanvalues",
     "s3:deletebucketcors",
     "s3:forcedeletebucket",
     "s3:getobjectversionforreplication",

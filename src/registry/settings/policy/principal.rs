@@ -247,7 +247,7 @@ pub(super) fn with_owner_ids(
                 _ => PrincipalRef::parse(text).ok_or_else(|| invalid(text))?,
             };
             let owner = resolve_owner(reference).ok_or_else(|| {
-                invalid(&format!("{text} does not exist; specify an owner ID or an access key ID"))
+                invalid(&format!("{text} does not exist; specify an account number, an owner ID or an access key ID"))
             })?;
             if owner != reference.id {
                 *principal = Value::String(reference.text(&owner));
