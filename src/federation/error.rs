@@ -1,5 +1,7 @@
 //! The reasons why a federated sign-in fails.
 
+use crate::registry::iam::IamError;
+
 use super::oidc::TokenError;
 
 /// The error of a sign-in. Its message goes to a client that is not authenticated, so the details of
@@ -30,4 +32,30 @@ pub(crate) enum FederationError {
     /// Too many sign-ins are in progress.
     #[error("too many sign-ins are in progress on this node; retry the request")]
     Busy,
+    /// The identity is verified, but it has no access.
+    #[error("{0}")]
+    Denied(String),
+    /// This node's registry is not ready for authorization decisions.
+    #[error("{0}")]
+    Unready(String),
+    /// The account cannot be read, or the session cannot be issued.
+    #[error(transparent)]
+    Iam(#[from] IamError),
+}
+
+impl FederationError {
+    /// Returns the `outcome` label of a sign-in that failed with this error.
+    pub(super) const fn outcome_label(&self) -> &'static str {
+        match self {
+            Self::IssuerUnreachable
+            | Self::DirectoryUnreachable
+            | Self::Unready(_)
+            | Self::Iam(IamError::Registry(_)) => "unavailable",
+            Self::Invalid(_) | Self::Token(_) | Self::CodeRejected(_) | Self::WrongPassword => {
+                "rejected"
+            }
+            Self::LockedOut | Self::Busy => "throttled",
+            Self::Denied(_) | Self::Iam(_) => "denied",
+        }
+    }
 }

@@ -12,8 +12,11 @@
 pub(crate) mod ldap;
 pub(crate) mod oidc;
 
+mod claims;
 mod error;
 mod providers;
+mod sessions;
 
 pub(crate) use error::FederationError;
 pub(crate) use providers::{ConsoleSignOn, Federation};
+pub(crate) use sessions::{ConsoleAccess, Lifetime, RoleRequest, SignIn};

@@ -1,23 +1,117 @@
 //! The STS actions that need no signature, because their parameters contain the proof of identity.
 
-use super::error::QueryError;
+use crate::audit::{self, Identity};
+use crate::federation::oidc::TokenError;
+use crate::federation::{FederationError, Lifetime, RoleRequest, SignIn};
+use crate::registry::iam::limits::{SESSION_SECONDS_MAX, SESSION_SECONDS_MIN};
+use crate::registry::iam::{CallContext, IamError, SessionCredentials};
+use crate::registry::settings::policy::IdentityPolicy;
+
+use super::error::{Code, QueryError};
 use super::frontend::{FrontendState, Received};
 use super::operation::Operation;
 use super::xml::Xml;
 
 /// An unsigned action.
 #[derive(Clone, Copy)]
-pub(super) enum Unsigned {}
+pub(super) enum Unsigned {
+    /// The exchange of an OpenID Connect token.
+    WebIdentity,
+    /// The exchange of an LDAP password, which is MinIO's extension of STS.
+    LdapIdentity,
+}
 
 /// The unsigned actions. Each entry is built with [`Operation::unsigned`].
-pub(super) static OPERATIONS: &[Operation] = &[];
+pub(super) static OPERATIONS: &[Operation] = &[
+    Operation::unsigned(
+        "AssumeRoleWithWebIdentity",
+        &["WebIdentityToken", "RoleArn", "RoleSessionName", "DurationSeconds", "Policy"],
+        Unsigned::WebIdentity,
+    ),
+    Operation::unsigned(
+        "AssumeRoleWithLDAPIdentity",
+        &["LDAPUsername", "LDAPPassword", "DurationSeconds", "Policy"],
+        Unsigned::LdapIdentity,
+    ),
+];
+
+/// The session name for MinIO's SDKs, which may send a role without a name.
+const DEFAULT_SESSION_NAME: &str = "web-identity";
 
 /// Runs an unsigned action and returns the contents of its result element. The registry is ready,
 /// and the request has only the parameters that its entry in [`OPERATIONS`] lists.
 pub(super) async fn run(
     action: Unsigned,
-    _state: &FrontendState,
-    _request: &Received,
+    state: &FrontendState,
+    request: &Received,
 ) -> Result<Xml, QueryError> {
-    match action {}
+    let (params, federation) = (&request.params, &state.config.federation);
+    let seconds = params.number("DurationSeconds", SESSION_SECONDS_MIN..=SESSION_SECONDS_MAX)?;
+    let policy = params.get("Policy").map(IdentityPolicy::parse).transpose();
+    let sign_in = SignIn {
+        registry: state.registry(),
+        call: CallContext::new(state.config.clock.wall(), request.peer),
+        lifetime: seconds.map_or(Lifetime::Default, Lifetime::Seconds),
+        policy: policy.map_err(IamError::from)?,
+        on_verified: audit_identity,
+    };
+    match action {
+        Unsigned::WebIdentity => {
+            let token = params.required("WebIdentityToken")?;
+            let session_name = params.get("RoleSessionName").unwrap_or(DEFAULT_SESSION_NAME);
+            let role = params.get("RoleArn").map(|arn| RoleRequest { arn, session_name });
+            if let Some(role) = role {
+                audit::resource(role.arn);
+            }
+            let (session, claims) = federation.web_identity(&sign_in, token, role).await?;
+            Ok(issued(&session.credentials)
+                .text("SubjectFromWebIdentityToken", &claims.subject)
+                .text("Audience", &session.audience)
+                .text("Provider", &claims.issuer))
+        }
+        Unsigned::LdapIdentity => {
+            let username = params.required("LDAPUsername")?;
+            let password = params.required("LDAPPassword")?;
+            Ok(issued(&federation.ldap_identity(&sign_in, username, password).await?))
+        }
+    }
+}
+
+fn audit_identity(name: &str) {
+    let identity =
+        Identity { kind: "federated", arn: Some(audit::clipped(name)), ..<_>::default() };
+    audit::note(|event| event.principal = Some(identity));
+}
+
+/// Returns the elements that describe a new session, and records its key in the audit log.
+fn issued(session: &SessionCredentials) -> Xml {
+    audit::issued_key(&session.access_key_id);
+    let credentials = Xml::new()
+        .text("AccessKeyId", &session.access_key_id)
+        .text("SecretAccessKey", &session.secret.0)
+        .text("SessionToken", &session.token.0)
+        .date("Expiration", session.expires);
+    let user = Xml::new().text("Arn", &session.arn).text("AssumedRoleId", &session.user_id);
+    Xml::new().element("Credentials", credentials).element("AssumedRoleUser", user)
+}
+
+impl From<FederationError> for QueryError {
+    fn from(error: FederationError) -> Self {
+        let message = format!("Cannot issue credentials: {error}.");
+        let code = match error {
+            FederationError::Iam(error) => return error.into(),
+            FederationError::Invalid(_) => Code::ValidationError,
+            FederationError::Token(TokenError::Expired) => Code::ExpiredTokenException,
+            FederationError::Token(_) | FederationError::CodeRejected(_) => {
+                Code::InvalidIdentityToken
+            }
+            FederationError::IssuerUnreachable | FederationError::DirectoryUnreachable => {
+                Code::IDPCommunicationError
+            }
+            FederationError::Denied(_) | FederationError::WrongPassword => Code::AccessDenied,
+            FederationError::LockedOut | FederationError::Busy => Code::Throttling,
+            FederationError::Unready(_) => Code::ServiceUnavailable,
+        };
+        Self::new(code, message)
+    }
 }

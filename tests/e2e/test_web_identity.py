@@ -174,6 +174,23 @@ def test_trust_policy_decides_by_claims(world):
             assume(world, text, arn)
 
 
+def test_session_tags_need_permission_and_reach_the_policies(world):
+    token = world.main.token(**{"https://aws.amazon.com/tags": {"principal_tags": {"team": ["blue"]}}})
+    trust = federated_trust(world.providers[world.main], {"StringEquals": {"aws:RequestTag/team": "blue"}})
+    own_folder = allow("s3:PutObject", f"arn:aws:s3:::{world.bucket}/${{aws:PrincipalTag/team}}/*")
+    role = world.account.role("tagged", trust, own_folder)
+    with refused("AccessDenied"):
+        assume(world, token, role)
+    trust = trust.replace('"sts:AssumeRoleWithWebIdentity"', '["sts:AssumeRoleWithWebIdentity", "sts:TagSession"]')
+    world.account.iam.update_assume_role_policy(RoleName="tagged", PolicyDocument=trust)
+
+    response = assume(world, token, role)
+
+    put(world, response, "blue/key")
+    with refused("AccessDenied"):
+        put(world, response, "red/key")
+
+
 def test_role_of_an_account_without_the_provider_cannot_be_assumed(world):
     stranger = Account(world.node)
     condition = {"StringEquals": {f"{world.main.name}:sub": "ada"}}
@@ -226,7 +243,11 @@ def test_a_claim_names_the_policies_of_a_session_without_a_role(world):
         with refused("AccessDenied"):
             put(world, response, "bob/key")
 
-    for text in [token(), token(policy="missing"), world.rotating.token(policy="readwrite")]:
+    placeholder = assume(world, token(policy="home"), "arn:aws:iam::000000000000:role/unused")
+    assert placeholder["AssumedRoleUser"]["Arn"] == f"arn:aws:sts::{world.account.number}:federated-user/ada"
+
+    without_rules = world.rotating.token(policy="readwrite")
+    for text in [token(), token(policy="missing"), token(policy=["a,readwrite"]), without_rules]:
         with refused("AccessDenied"):
             assume(world, text)
     with refused("InvalidIdentityToken"):

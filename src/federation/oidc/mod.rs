@@ -14,6 +14,7 @@ pub(crate) use code_flow::{Authorization, Callback, ClientSettings, CodeFlow};
 pub(crate) use discovery::{IssuerSettings, Origin, PolicyClaim};
 pub(super) use issuer::verify;
 pub(crate) use issuer::{FetchError, Fetcher, Issuer, TokenRequest};
+pub(super) use token::texts;
 pub(crate) use token::{Claims, TokenError};
 
 #[cfg(test)]

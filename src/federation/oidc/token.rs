@@ -138,7 +138,7 @@ impl<'a> UnverifiedToken<'a> {
 }
 
 /// Returns a string, number or Boolean as text, and a list of such values as several texts.
-fn texts(value: &Value) -> Vec<String> {
+pub(in crate::federation) fn texts(value: &Value) -> Vec<String> {
     let scalar = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
