@@ -69,6 +69,8 @@ const ASSETS: &[Asset] = assets![
     "sandbox.js",
     "settings.js",
     "sign-in.js",
+    "single-sign-on.js",
+    "temporary-credentials.js",
     "upload.js",
     "uploads.js",
     "widgets.js",

@@ -17,6 +17,8 @@ pub(super) enum ConsoleError {
     WrongCredential,
     #[error("this action requires the admin token")]
     OperatorRequired,
+    #[error("single sign-on failed: {0}")]
+    SignOnDenied(String),
     #[error("bucket '{0}' does not exist, or you do not have access to it")]
     NoBucket(String),
     #[error(
@@ -35,7 +37,7 @@ impl ConsoleError {
     const fn status(&self) -> StatusCode {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => StatusCode::UNAUTHORIZED,
-            Self::OperatorRequired => StatusCode::FORBIDDEN,
+            Self::OperatorRequired | Self::SignOnDenied(_) => StatusCode::FORBIDDEN,
             Self::NoBucket(_) | Self::PathNotFound(_) => StatusCode::NOT_FOUND,
             Self::NoCredential(_) => StatusCode::CONFLICT,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
@@ -46,7 +48,7 @@ impl ConsoleError {
     const fn code(&self) -> &'static str {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => "UNAUTHORIZED",
-            Self::OperatorRequired => "FORBIDDEN",
+            Self::OperatorRequired | Self::SignOnDenied(_) => "FORBIDDEN",
             Self::NoBucket(_) | Self::PathNotFound(_) => "NOT_FOUND",
             Self::NoCredential(_) => "CONFLICT",
             Self::Invalid(_) => "INVALID",

@@ -7,7 +7,7 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any, get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,12 @@ use tower::ServiceExt as _;
 use crate::audit::{self, Api as AuditedApi};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
+use crate::federation::Federation;
 
 use super::error::ConsoleError;
 use super::proxy::Api;
 use super::sessions::{Principal, SecretHash, SessionKey, Sessions};
-use super::{assets, buckets, links, proxy};
+use super::{assets, buckets, links, proxy, sign_on};
 
 /// Base path of the application.
 const BASE_PATH: &str = "/console/";
@@ -85,12 +86,18 @@ impl Console {
             .route("/console/admin/{*path}", any(proxy::to_admin))
             .route("/console/s3/{*path}", any(proxy::to_s3))
             .route("/console/download/{*path}", get(proxy::download))
+            .merge(sign_on::routes())
             .fallback(|request: Request| async move {
                 ConsoleError::PathNotFound(request.uri().path().into())
             })
             .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .layer(map_response(add_security_headers));
         Self(routes.with_state(Arc::new(ConsoleState { config, sessions: Sessions::default() })))
+    }
+
+    /// Enables single sign-on, if `federation` has a client for the console.
+    pub(crate) fn with_federation(self, federation: Arc<Federation>) -> Self {
+        Self(self.0.layer(Extension(federation)))
     }
 
     /// Returns whether a request on the admin port belongs to the console: it has a console path,
@@ -169,6 +176,8 @@ struct SessionInfo {
     is_operator: bool,
     /// Name of the credential, or `None` for an operator.
     name: Option<String>,
+    /// Whether the session acts with temporary credentials, which its user may copy.
+    is_temporary: bool,
     region: String,
     s3_ports: S3Ports,
 }
@@ -206,7 +215,15 @@ impl ConsoleState {
             Principal::Key(credential) => Some(credential.name.clone()),
         };
         let (region, s3_ports) = (self.config.region.clone(), self.config.s3_ports);
-        SessionInfo { session: None, is_operator: name.is_none(), name, region, s3_ports }
+        let is_temporary = matches!(principal, Principal::Key(key) if key.session_token.is_some());
+        SessionInfo {
+            session: None,
+            is_operator: name.is_none(),
+            name,
+            is_temporary,
+            region,
+            s3_ports,
+        }
     }
 }
 
@@ -222,17 +239,23 @@ async fn sign_in(
                 .to_owned(),
         )
     })?;
-    let principal = state.verify(&request)?;
-    let session_info = state.session_info(&principal);
-    let ConsoleConfig { clock, entropy, .. } = &state.config;
-    let session =
-        state.sessions.create(principal, clock.monotonic(), &**entropy).ok_or_else(|| {
-            ConsoleError::Unavailable(
-                "this node has too many console sessions; sign in on another node".to_owned(),
-            )
-        })?;
-    let session_info = SessionInfo { session: Some(session), ..session_info };
-    Ok((StatusCode::CREATED, Json(session_info)).into_response())
+    state.open_session(state.verify(&request)?)
+}
+
+impl ConsoleState {
+    /// Creates a session for an authenticated user, and returns the response to the sign-in.
+    pub(super) fn open_session(&self, principal: Principal) -> Result<Response, ConsoleError> {
+        let session_info = self.session_info(&principal);
+        let ConsoleConfig { clock, entropy, .. } = &self.config;
+        let session =
+            self.sessions.create(principal, clock.monotonic(), &**entropy).ok_or_else(|| {
+                ConsoleError::Unavailable(
+                    "this node has too many console sessions; sign in on another node".to_owned(),
+                )
+            })?;
+        let session_info = SessionInfo { session: Some(session), ..session_info };
+        Ok((StatusCode::CREATED, Json(session_info)).into_response())
+    }
 }
 
 async fn describe(

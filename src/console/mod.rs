@@ -21,6 +21,7 @@ mod frontend;
 mod links;
 mod proxy;
 mod sessions;
+mod sign_on;
 
 pub use frontend::{Console, ConsoleConfig, S3Ports};
 pub use proxy::Api;

@@ -6,6 +6,7 @@ use axum::extract::Request;
 use futures_util::FutureExt;
 
 use crate::console::{Api, Console, ConsoleConfig, S3Ports};
+use crate::federation::Federation;
 use crate::membership::AgreedClock;
 
 use super::config::Config;
@@ -19,6 +20,7 @@ pub(super) struct ConsoleBackends<'a> {
     pub(super) admin: Api,
     pub(super) admin_token: &'a str,
     pub(super) s3: Api,
+    pub(super) federation: Arc<Federation>,
 }
 
 /// The request handlers for the two ports that serve the console.
@@ -36,7 +38,7 @@ pub(super) fn handlers(
     node: &Node,
     backends: ConsoleBackends<'_>,
 ) -> ConsoleHandlers {
-    let ConsoleBackends { admin, admin_token, s3 } = backends;
+    let ConsoleBackends { admin, admin_token, s3, federation } = backends;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
@@ -52,7 +54,8 @@ pub(super) fn handlers(
             peers: Arc::clone(&node.coordinator.site().clocks),
         }),
         entropy: Arc::clone(&node.seams.entropy),
-    });
+    })
+    .with_federation(federation);
     let shared = console.clone();
     ConsoleHandlers {
         with_admin: Api::new(move |request: Request| match Console::is_meant(&request) {

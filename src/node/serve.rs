@@ -468,7 +468,8 @@ async fn listen(
         Arc::clone(admin_backend) as Arc<_>,
         admin_backend.secrets.admin_token(token.reveal()),
     ));
-    let backends = ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3 };
+    let backends =
+        ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3, federation };
     let ConsoleHandlers { with_admin, console_only } =
         console::handlers(config, &admin_backend.node, backends);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {

@@ -54,8 +54,8 @@ export const admin = (method, path, body, signal) => json(method, `admin/v1/${pa
 /** Asks the console itself. */
 export const own = (method, path, body) => json(method, `api/${path}`, body);
 
-export async function signIn(claim) {
-  const { session: token, ...told } = await own('POST', 'session', claim);
+export async function signIn(claim, path = 'session') {
+  const { session: token, ...told } = await own('POST', path, claim);
   sessionStorage.setItem(KEPT, token);
   Object.assign(session, told);
 }

@@ -4,6 +4,7 @@ import { session, signOut } from './api.js';
 import { HEALTH, onStatus, watchCluster } from './cluster.js';
 import { fill, h, update } from './dom.js';
 import { PAGES, current, to } from './routes.js';
+import { showTemporaryCredentials } from './temporary-credentials.js';
 import { tray } from './uploads.js';
 import { badge, button, empty, heading, problem } from './widgets.js';
 
@@ -101,6 +102,7 @@ export function show(signal) {
   if (localStorage.getItem(THEME)) document.documentElement.dataset.theme = localStorage.getItem(THEME);
   const who = h('div.who', null, session.is_operator && healthSign(signal),
     h('span.note.wide-only', null, session.name ?? 'operator'),
+    session.is_temporary && button('Temporary credentials', showTemporaryCredentials, { class: 'quiet' }),
     button('◐', switchTheme, { class: 'quiet', 'aria-label': 'Switch between light and dark theme', title: 'Switch theme' }),
     button('Sign out', leave, { class: 'quiet' }));
   const brand = h('a.brand', { href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Quorate');

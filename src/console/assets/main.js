@@ -2,9 +2,10 @@
 
 import { resume, sessionEvents } from './api.js';
 import { askToSignIn } from './sign-in.js';
+import { finishSignOn } from './single-sign-on.js';
 
 let why = '';
-let isSignedIn = await resume().catch((error) => {
+let isSignedIn = await finishSignOn().then((isFinished) => isFinished || resume()).catch((error) => {
   why = error.status === 401 ? 'Your session has ended. Sign in again.' : error.message;
   return false;
 });

@@ -2,6 +2,7 @@
 
 import { signIn } from './api.js';
 import { fill, h } from './dom.js';
+import { signOnOffer } from './single-sign-on.js';
 import { button, field, note, problem, valuesOf } from './widgets.js';
 
 const secret = { type: 'password', required: true, autocomplete: 'current-password' };
@@ -40,7 +41,7 @@ export function askToSignIn(why) {
     button('Access key', (event) => choose(event.target, ownerFields)));
   document.title = 'Sign in · Quorate';
   fill(document.body, h('main.door', null, h('h1.brand', null, h('img', { src: 'icon.svg', alt: '' }), 'Quorate'),
-    h('div.card', null, why && h('p.notice.warn', { role: 'status' }, why), ways, form, outcome),
+    h('div.card', null, why && h('p.notice.warn', { role: 'status' }, why), ways, form, outcome), signOnOffer(),
     note('Operators can manage the entire cluster. An access key can use only the buckets that it has permissions on.')));
   choose(ways.firstChild, operatorFields);
   return new Promise((resolve) => {
