@@ -38,7 +38,10 @@ pub struct SeedRange {
     pub seconds: u64,
 }
 
-/// The name of a test in this package.
+/// The [`TestName::target`] of the unit tests of the libraries.
+pub const LIBRARY: &str = "lib";
+
+/// The name of a test in this workspace.
 #[derive(Clone, Copy, Debug)]
 pub struct TestName {
     /// The test binary.
@@ -678,6 +681,33 @@ pub const TABLE: &[Entry] = &[
         ("members", "split_rules::range_gains_and_loses_one_replica_per_epoch"),
         1,
         "the majorities of consecutive epochs do not intersect",
+    ),
+    test(
+        Mutation::UserActsAsAccount,
+        (
+            LIBRARY,
+            "registry::iam::tests::user_has_only_the_rights_of_its_policies_and_enabled_groups",
+        ),
+        1,
+        "a user performs an action that no policy allows",
+    ),
+    test(
+        Mutation::IgnoreSessionPolicy,
+        (LIBRARY, "registry::iam::tests::policies_of_keys_and_sessions_narrow_every_later_session"),
+        1,
+        "a session performs an action outside its policy",
+    ),
+    test(
+        Mutation::IgnoreIdentityDeny,
+        (LIBRARY, "registry::iam::tests::deny_in_any_policy_wins"),
+        1,
+        "a user performs an action that its group denies",
+    ),
+    test(
+        Mutation::IgnoreRevocation,
+        (LIBRARY, "registry::iam::tests::session_ends_with_its_key_user_or_role"),
+        1,
+        "a revoked token is accepted",
     ),
 ];
 

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use quorate::env::mutation::Mutation;
 use quorate_simulation::coverage::{MARKS, POINTS};
-use quorate_simulation::mutations::{Detector, TABLE, TestName};
+use quorate_simulation::mutations::{Detector, LIBRARY, TABLE, TestName};
 
 /// Returns the string arguments of all `probe::<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
@@ -71,6 +71,10 @@ fn every_test_named_in_the_mutation_table_exists() {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let main = format!("tests/{target}/main.rs");
         let (file, name) = match name.split_once("::") {
+            Some(_) if target == LIBRARY => {
+                let (module, name) = name.rsplit_once("::").unwrap();
+                (format!("../src/{}.rs", module.replace("::", "/")), name)
+            }
             Some((module, name)) => (format!("tests/{target}/{module}.rs"), name),
             None if package.join(&main).exists() => (main, name),
             None => (format!("tests/{target}.rs"), name),

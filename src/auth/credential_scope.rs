@@ -104,8 +104,10 @@ impl<'a> SignatureFields<'a> {
             return Err(malformed("X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\""));
         }
         let scope = Scope::parse(parameter("X-Amz-Credential")?, service).ok_or_else(|| {
-            malformed(&format!("Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; \
-                 expecting \"<AKID>/YYYYMMDD/REGION/{service}/aws4_request\"."))
+            malformed(&format!(
+                "Error parsing the X-Amz-Credential parameter; the Credential is mal-formed; \
+                 expecting \"<AKID>/YYYYMMDD/REGION/{service}/aws4_request\"."
+            ))
         })?;
         let signed = split_signed(parameter("X-Amz-SignedHeaders")?)
             .ok_or_else(|| malformed("X-Amz-SignedHeaders lists too many headers"))?;

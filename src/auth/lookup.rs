@@ -41,7 +41,8 @@ impl<C: SigningCredential, F: Fn(&str) -> Option<Arc<C>>> KeyLookup for F {
 pub(crate) fn session_token(request: &RequestParts) -> Result<Option<&str>, AuthError> {
     let headers = request.headers.get_all(TOKEN_NAME).iter().map(|value| value.as_bytes());
     // Signature Version 2 spells the parameter in lowercase.
-    let parameters = request.query.pairs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(TOKEN_NAME));
+    let parameters =
+        request.query.pairs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(TOKEN_NAME));
     let parameters = parameters.filter_map(|(_, value)| Some(value.as_ref()?.as_bytes()));
     let mut tokens = headers.chain(parameters).filter(|token| !token.is_empty());
     let Some(first) = tokens.next() else { return Ok(None) };

@@ -28,8 +28,8 @@ mod verify;
 
 pub(crate) use credential_scope::signed_region;
 pub(crate) use error::{AuthCode, AuthError};
-pub(crate) use lookup::{KeyLookup, session_token};
 pub(crate) use host::{bucket_domain_splits, bucket_of_host, is_root_domain, normalize_host};
+pub(crate) use lookup::{KeyLookup, session_token};
 #[cfg(test)]
 pub(crate) use presigned_v2::SIGNED_PARAMETERS;
 pub(crate) use request_parts::{Query, RequestParts};

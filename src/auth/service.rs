@@ -31,7 +31,8 @@ impl Authenticator {
         let (fields, date) = match request.header("authorization") {
             Some(value) if !value.starts_with(ALGORITHM) => return Err(unsupported(value)),
             Some(value) => {
-                let (fields, date) = (SignatureFields::from_header(value, service)?, header_date(request)?);
+                let (fields, date) =
+                    (SignatureFields::from_header(value, service)?, header_date(request)?);
                 check_skew(dates::parse_basic(&date).unwrap_or_default(), now)?;
                 (fields, date)
             }
@@ -41,7 +42,9 @@ impl Authenticator {
                 check_expiry(request, &fields, date, now)?;
                 (fields, date.to_owned())
             }
-            None => return Err(AuthError::with(AuthCode::AccessDenied, "The request is not signed.")),
+            None => {
+                return Err(AuthError::with(AuthCode::AccessDenied, "The request is not signed."));
+            }
         };
         if !date.starts_with(fields.scope.day) {
             let message = "The credential date does not match the request date.";
@@ -50,6 +53,7 @@ impl Authenticator {
         // Only the token's own secret verifies the signature, so the token need not be signed.
         canonical::require_signed(request, &fields.signed, TOKEN_NAME)?;
         let hash = hex::encode(digest(&SHA256, body));
-        self.verify_signature(request, &fields, &date, &hash, keys).map(|(credential, _)| credential)
+        self.verify_signature(request, &fields, &date, &hash, keys)
+            .map(|(credential, _)| credential)
     }
 }

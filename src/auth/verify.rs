@@ -166,7 +166,12 @@ impl Authenticator {
         let credential = find.find(scope.access_key_id, session_token(request)?)?;
         let key = match scope.service {
             S3_SERVICE => self.keys.key(&*credential, scope.day, scope.region),
-            service => SigningKey::for_service(credential.secret_access_key(), scope.day, scope.region, service),
+            service => SigningKey::for_service(
+                credential.secret_access_key(),
+                scope.day,
+                scope.region,
+                service,
+            ),
         };
         let text = |transit| {
             let hash = canonical::hash(request, (&fields.signed, transit), payload_hash);
@@ -186,8 +191,8 @@ impl Authenticator {
                 .detail("CanonicalRequest", canonical));
         }
         if scope.service == S3_SERVICE {
- self.keys.insert(&*credential, scope.day, scope.region, &key);
-}
+            self.keys.insert(&*credential, scope.day, scope.region, &key);
+        }
         Ok((credential, key))
     }
 

@@ -37,7 +37,12 @@ pub(super) fn authorize(
     Ok(bucket)
 }
 
-fn check_policies(caller: &Principal, route: &Route, request: &RequestParts, mut call: CallContext) -> Result<(), KvError> {
+fn check_policies(
+    caller: &Principal,
+    route: &Route,
+    request: &RequestParts,
+    mut call: CallContext,
+) -> Result<(), KvError> {
     let bucket = format!("{S3_ARN_PREFIX}{}", route.bucket);
     let mut needed = vec![(route.operation.action(), format!("{bucket}/{}", route.key))];
     if route.operation == Operation::Scan {
@@ -54,7 +59,10 @@ fn check_policies(caller: &Principal, route: &Route, request: &RequestParts, mut
         None => Ok(()),
         Some((action, resource)) => Err(KvError::new(
             Kind::AccessDenied,
-            format!("access denied: the policies of {} do not allow {action} on {resource}", caller.arn()),
+            format!(
+                "access denied: the policies of {} do not allow {action} on {resource}",
+                caller.arn()
+            ),
         )),
     }
 }

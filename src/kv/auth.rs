@@ -6,7 +6,10 @@ use std::sync::Arc;
 use http::header;
 use ring::digest::{Digest, SHA256, digest};
 
-use crate::auth::{Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential, session_token};
+use crate::auth::{
+    Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential,
+    session_token,
+};
 use crate::http::Caller;
 use crate::registry::{Principal, Registry};
 

@@ -178,7 +178,12 @@ impl KvFrontend {
             authenticate(verifiers, &request_parts, now, caller)?;
         request::check(route.operation, &request_parts)?;
         let call = || CallContext::new(shared.clock.wall(), caller);
-        let bucket = access::authorize(shared.catalog.directory(), &credential, (&route, &request_parts), call);
+        let bucket = access::authorize(
+            shared.catalog.directory(),
+            &credential,
+            (&route, &request_parts),
+            call,
+        );
         // The account also pays for a denied request, but the bucket does not.
         let tenants = Tenants::new(Some(credential.account()), bucket.as_deref().ok());
         self.limiter.admit(tenants, request_kind(route.operation))?;

@@ -55,7 +55,8 @@ impl Registry {
         if change.is_unknown_to_old_releases() {
             self.require_setting_support()?;
         }
-        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) = &change
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
+            &change
             && policy.needs_identities()
         {
             self.require_identity_support("policies that name users, roles or account numbers")?;

@@ -125,13 +125,16 @@ mod tests {
     use crate::s3::request::Request;
 
     fn caller(owner: &str) -> Caller {
-        Caller::Signed(Arc::new(Arc::new(Credential {
-            access_key_id: "QK".into(),
-            secret_access_key: "hush".into(),
-            owner: OwnerId(owner.into()),
-            name: owner.into(),
-            created: UnixMillis(0),
-        }).into()))
+        Caller::Signed(Arc::new(
+            Arc::new(Credential {
+                access_key_id: "QK".into(),
+                secret_access_key: "hush".into(),
+                owner: OwnerId(owner.into()),
+                name: owner.into(),
+                created: UnixMillis(0),
+            })
+            .into(),
+        ))
     }
 
     #[test]

@@ -62,6 +62,7 @@ codes! {
         "Your proposed upload exceeds the maximum allowed object size.";
     EntityTooSmall "EntityTooSmall" 400
         "Your proposed upload is smaller than the minimum allowed object size.";
+    ExpiredToken "ExpiredToken" 400 "The provided token has expired.";
     IncompleteBody "IncompleteBody" 400
         "You did not provide the number of bytes specified by the Content-Length HTTP header.";
     IllegalVersioning "IllegalVersioningConfigurationException" 400

@@ -12,7 +12,8 @@ use super::records::{BucketName, OwnerId, Versioning};
 use super::rows::{BucketRow, CredentialRow};
 use super::secret_box::SecretBox;
 use super::settings::policy::{
-    CallerIdentity, ConditionContext, ConditionKey, EvaluationStage, PolicyRequest,
+    CallerIdentity, ConditionContext, ConditionKey, EvaluationStage, IdentityPolicy, PolicyQuery,
+    PolicyRequest, Requester, TrustPolicy,
 };
 use super::settings::{Policy, SettingsChange};
 use crate::env::OsEntropy;
@@ -109,6 +110,43 @@ fn policies() {
             stage: EvaluationStage::Final,
         };
         format!("{:?} {}", policy.opinion(&request), policy.is_public())
+    });
+}
+
+#[test]
+fn identity_and_trust_policies() {
+    let seeds = [
+        r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["s3:Get*","kv:*"],"Resource":"arn:aws:s3:::bucket/${aws:PrincipalTag/team}/*"},{"Effect":"Allow","Action":"admin:*"}]}"#,
+        r#"{"Statement":{"Effect":"Deny","NotAction":"iam:Get*","NotResource":"arn:aws:iam::*:user/a","Condition":{"ArnNotLike":{"aws:SourceArn":"arn:*"}}}}"#,
+        r#"{"Statement":{"Effect":"Allow","Action":"sts:*","Principal":{"Federated":"arn:aws:iam::123456789012:oidc-provider/id.example","AWS":"arn:aws:sts::123456789012:assumed-role/r/s"},"Condition":{"StringEquals":{"id.example:sub":"a"}}}}"#,
+    ];
+    let words = [
+        "Not",
+        "Deny",
+        "kms:",
+        "role/",
+        "Service",
+        "Resource",
+        "Principal",
+        "${jwt:sub}",
+        "*",
+        "é",
+    ];
+    Target::text("identity policies", seeds.map(str::to_owned), words).run(|input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
+        let query = PolicyQuery {
+            requester: Requester::Role { owner: "a1", name: "r", session: "s" },
+            action: "s3:GetObject",
+            resource: Some("arn:aws:s3:::bucket/x/y"),
+            facts: &AllKeysContext,
+            stage: EvaluationStage::Final,
+        };
+        match (IdentityPolicy::parse(text), TrustPolicy::parse(text)) {
+            (Ok(_), Ok(_)) => panic!("a statement has principals and has none: {text}"),
+            (Ok(policy), Err(_)) => format!("identity {:?}", policy.evaluate(&query)),
+            (Err(_), Ok(policy)) => format!("trust {:?}", policy.evaluate(&query)),
+            (Err(error), Err(_)) => error.0.chars().take(24).collect(),
+        }
     });
 }
 

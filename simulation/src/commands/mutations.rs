@@ -176,7 +176,11 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
     let mut command = Command::new(cargo.next().unwrap_or("cargo"));
     command.args(cargo);
     command.args(["test", "--release", "--locked", "--workspace"]);
-    command.args(["--features", "quorate-simulation/mutations", "--test", test.target]);
+    command.args(["--features", "quorate-simulation/mutations"]);
+    match test.target {
+        mutations::LIBRARY => command.arg("--lib"),
+        target => command.args(["--test", target]),
+    };
     command.args(["--", "--exact", test.name]);
     command.env_remove("QUORATE_PLANT");
     if let Some(bug) = bug {

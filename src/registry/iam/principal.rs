@@ -413,3 +413,18 @@ impl Account {
         settings.trust.evaluate(&query) == ResourceDecision::AllowedForCaller
     }
 }
+
+#[cfg(test)]
+impl Principal {
+    /// Turns the principal of a credential into the user `name` of the same account.
+    pub(crate) fn into_user(self, name: &str, policies: Vec<IdentityPolicy>) -> Self {
+        let user = serde_json::json!({"kind": "user", "id": "AIDA", "name": name, "path": "/", "created": 0});
+        let subject = Subject::User(Arc::new(serde_json::from_value(user).unwrap()));
+        Self { subject, policies, ..self }
+    }
+
+    /// Narrows the principal as the policy of a key or a session does.
+    pub(crate) fn narrowed(self, policy: IdentityPolicy) -> Self {
+        Self { boundaries: vec![policy], ..self }
+    }
+}

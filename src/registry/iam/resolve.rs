@@ -173,7 +173,9 @@ impl KeyLookup for Principals<'_> {
             PrincipalError::UnknownKey => AuthError::unknown_key(id),
             PrincipalError::InvalidToken => AuthCode::InvalidToken.into(),
             PrincipalError::ExpiredToken => AuthCode::ExpiredToken.into(),
-            PrincipalError::Behind => AuthError::with(AuthCode::ServiceUnavailable, error.to_string()),
+            PrincipalError::Behind => {
+                AuthError::with(AuthCode::ServiceUnavailable, error.to_string())
+            }
         })
     }
 }

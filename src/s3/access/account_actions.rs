@@ -1,7 +1,9 @@
 //! Authorization of the operations that act on an account instead of an existing bucket, which are
 //! ListBuckets and CreateBucket. Only the caller's own policies decide them.
 
-use crate::registry::settings::policy::{EvaluationStage, PolicyDecision, PolicyQuery, S3_ARN_PREFIX};
+use crate::registry::settings::policy::{
+    EvaluationStage, PolicyDecision, PolicyQuery, S3_ARN_PREFIX,
+};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::operation::Operation;
 use crate::s3::request::Request;
@@ -31,7 +33,11 @@ fn creation_actions(request: &Request) -> Vec<&'static str> {
 ///
 /// # Errors
 /// Returns `AccessDenied` if they do not allow the operation.
-pub(super) fn check(caller: &Caller, operation: &Operation, attributes: &RequestAttributes) -> Result<(), S3Error> {
+pub(super) fn check(
+    caller: &Caller,
+    operation: &Operation,
+    attributes: &RequestAttributes,
+) -> Result<(), S3Error> {
     let Some(principal) = caller.limited() else { return Ok(()) };
     let request = &attributes.request;
     let (actions, bucket) = match operation {
@@ -51,7 +57,8 @@ pub(super) fn check(caller: &Caller, operation: &Operation, attributes: &Request
     let resource = [S3_ARN_PREFIX, bucket].concat();
     let is_allowed = |action: &&str| {
         let (requester, stage) = (principal.requester(), EvaluationStage::Final);
-        let query = PolicyQuery { requester, action, resource: Some(&resource), facts: &facts, stage };
+        let query =
+            PolicyQuery { requester, action, resource: Some(&resource), facts: &facts, stage };
         principal.decide(&query) == PolicyDecision::Allowed
     };
     if actions.iter().all(is_allowed) { Ok(()) } else { Err(Code::AccessDenied.into()) }

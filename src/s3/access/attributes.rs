@@ -182,7 +182,10 @@ impl ConditionContext for ConditionKeyValues<'_> {
                 Some(principal.map(|it| it.condition_values(condition_key)).unwrap_or_default())
             }
             ConditionKey::IsAwsService => one("false".to_owned()),
-            ConditionKey::ResourceAccount => Some(vec![self.bucket_owner.to_owned(), AccountNumber::of(self.bucket_owner).to_string()]),
+            ConditionKey::ResourceAccount => Some(vec![
+                self.bucket_owner.to_owned(),
+                AccountNumber::of(self.bucket_owner).to_string(),
+            ]),
             ConditionKey::AuthType => known_values(principal.map(|_| auth_type(request))),
             ConditionKey::SignatureVersion => {
                 known_values(principal.map(|_| signature_version(request)))

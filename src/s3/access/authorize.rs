@@ -291,7 +291,8 @@ pub(crate) fn authorize(
     let (action, pending) = match requirement(operation) {
         Requirement::Signature if caller.owner().is_none() => return Err(Code::AccessDenied.into()),
         Requirement::Nothing | Requirement::Signature => {
-            return account_actions::check(caller, operation, &attributes).map(|()| Access::default());
+            return account_actions::check(caller, operation, &attributes)
+                .map(|()| Access::default());
         }
         Requirement::Permission(action) if action.needs_object() => {
             (action, PendingCheck::ByObject)
@@ -388,7 +389,8 @@ fn expected_bucket(
     let bucket = registry
         .bucket(name)
         .ok_or_else(|| S3Error::new(Code::NoSuchBucket).detail("BucketName", name))?;
-    let is_owner = |id: &str| id == bucket.owner.0 || id == AccountNumber::of(&bucket.owner.0).to_string();
+    let is_owner =
+        |id: &str| id == bucket.owner.0 || id == AccountNumber::of(&bucket.owner.0).to_string();
     match expected.is_none_or(is_owner) {
         true => Ok(bucket),
         false => Err(Code::AccessDenied.into()),

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use super::{AccessContext, ObjectState};
 use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
 use crate::env::UnixMillis;
-use crate::registry::settings::policy::Policy;
+use crate::registry::settings::policy::{AccountNumber, IdentityPolicy, Policy};
 use crate::registry::settings::{
     Acl, BucketSettings, CannedAcl, Grantee, Ownership, Permission, PublicAccessBlock, Right,
     Rights, Tags,
 };
-use crate::registry::{BucketRecord, Credential, OwnerId};
+use crate::registry::{BucketRecord, Credential, OwnerId, Principal};
 use crate::replication::Level;
 use crate::s3::access::attributes::RequestAttributes;
 use crate::s3::access::caller::Caller;
@@ -23,13 +23,16 @@ use crate::s3::request::{FormSignature, Request};
 const OWNER: &str = "o";
 
 fn signed(owner: &str) -> Caller {
-    Caller::Signed(Arc::new(Arc::new(Credential {
-        access_key_id: format!("QK{owner}"),
-        secret_access_key: "hush".into(),
-        owner: OwnerId(owner.into()),
-        name: format!("name-of-{owner}"),
-        created: UnixMillis(0),
-    }).into()))
+    Caller::Signed(Arc::new(
+        Arc::new(Credential {
+            access_key_id: format!("QK{owner}"),
+            secret_access_key: "hush".into(),
+            owner: OwnerId(owner.into()),
+            name: format!("name-of-{owner}"),
+            created: UnixMillis(0),
+        })
+        .into(),
+    ))
 }
 
 fn request(method: &str, uri: &str) -> Request {
@@ -569,4 +572,101 @@ fn a_deny_on_a_version_action_applies_when_a_version_is_specified() {
     };
 
     assert!(evaluate(None) && !evaluate(Some(VersionId::Null)));
+}
+
+fn identity_policy(element: &str) -> IdentityPolicy {
+    let statement = format!(r#"{{"Effect": "Allow", {element}, "Resource": "*"}}"#);
+    IdentityPolicy::parse(&format!(r#"{{"Statement": {statement}}}"#)).unwrap()
+}
+
+fn limited(owner: &str, limit: impl FnOnce(Principal) -> Principal) -> Caller {
+    Caller::Signed(Arc::new(limit(signed(owner).principal().unwrap().clone())))
+}
+
+fn user(owner: &str, policies: &[&str]) -> Caller {
+    let policies = policies.iter().map(|element| identity_policy(element)).collect();
+    limited(owner, |root| root.into_user("ann", policies))
+}
+
+#[test]
+fn every_operation_needs_its_own_action_from_a_user_or_a_session() {
+    for (method, uri) in REQUESTS {
+        let operation = Operation::parse(&request(method, uri)).unwrap();
+        let allows = |caller: Caller| {
+            let mut case = case(caller, BucketSettings::default());
+            case.attributes.request = Arc::new(request(method, uri));
+            match requirement(&operation) {
+                Requirement::Permission(action) | Requirement::PermissionOnKeys(action) => {
+                    case.allows(action, ObjectState::Found(&ObjectSettings::default()))
+                }
+                Requirement::Nothing | Requirement::Signature => {
+                    super::account_actions::check(&case.caller, &operation, &case.attributes)
+                        .is_ok()
+                }
+            }
+        };
+        let name = match requirement(&operation) {
+            Requirement::Permission(action) | Requirement::PermissionOnKeys(action) => {
+                action.name()
+            }
+            Requirement::Nothing => "s3:ListAllMyBuckets",
+            Requirement::Signature => "s3:CreateBucket",
+        };
+        let (only, others) =
+            (format!(r#""Action": "{name}""#), format!(r#""NotAction": "{name}""#));
+        let session =
+            |element: &str| limited(OWNER, |root| root.narrowed(identity_policy(element)));
+
+        assert!(allows(user(OWNER, &[&only])) && allows(session(&only)), "{method} {uri}");
+        assert!(!allows(user(OWNER, &[])), "{method} {uri}");
+        assert!(!allows(user(OWNER, &[&others])), "{method} {uri}");
+        assert!(!allows(session(&others)), "{method} {uri}");
+    }
+}
+
+#[test]
+fn a_bucket_policy_replaces_an_allow_only_for_a_named_user_of_the_same_account() {
+    let may_read = |caller: Caller, owner: &str, resource: &str| {
+        let arn = format!("arn:aws:iam::{}:{resource}", AccountNumber::of(owner));
+        let settings = with_policy(&format!(
+            r#"{{"Effect": "Allow", "Principal": {{"AWS": "{arn}"}}, "Action": "s3:*", "Resource": "*"}}"#
+        ));
+        let allowed = evaluate(&caller, &settings);
+        assert!(!allowed.contains(&Action::PutBucketPolicy));
+        allowed.contains(&Action::GetObject)
+    };
+    let read = [r#""Action": "s3:GetObject""#];
+    let narrowed = limited(OWNER, |root| {
+        root.into_user("ann", Vec::new()).narrowed(identity_policy(r#""Action": "s3:PutObject""#))
+    });
+
+    assert!(may_read(user(OWNER, &[]), OWNER, "user/ann"));
+    assert!(!may_read(user(OWNER, &[]), OWNER, "root"));
+    assert!(!may_read(narrowed, OWNER, "user/ann"));
+    assert!(!may_read(user("other", &[]), "other", "user/ann"));
+    assert!(may_read(user("other", &read), "other", "root"));
+    assert!(!may_read(user("other", &read), OWNER, "root"));
+}
+
+#[test]
+fn a_deny_in_a_bucket_policy_stops_a_user_from_replacing_that_policy() {
+    let settings =
+        with_policy(r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "*"}"#);
+
+    assert_eq!(evaluate(&user(OWNER, &[r#""Action": "*""#]), &settings), []);
+}
+
+#[test]
+fn a_user_needs_permission_to_share_a_new_object() {
+    let may_write = |acl: &'static str, policy: &str| {
+        let mut put = request("PUT", "/bucket/key");
+        put.base.headers.insert("x-amz-acl", http::HeaderValue::from_static(acl));
+        let mut case = case(user(OWNER, &[policy]), BucketSettings::default());
+        case.attributes.request = Arc::new(put);
+        case.check_new_acl().is_ok()
+    };
+
+    assert!(may_write("private", r#""Action": "s3:PutObject""#));
+    assert!(!may_write("public-read", r#""Action": "s3:PutObject""#));
+    assert!(may_write("public-read", r#""Action": "s3:PutObject*""#));
 }

@@ -21,7 +21,9 @@ use std::sync::Arc;
 use crate::catalog::{ObjectSettings, VersionId};
 use crate::registry::iam::PrincipalKind;
 use crate::registry::settings::GroupGrants;
-use crate::registry::settings::policy::{EvaluationStage, PolicyDecision, PolicyQuery, ResourceDecision, S3_ARN_PREFIX};
+use crate::registry::settings::policy::{
+    EvaluationStage, PolicyDecision, PolicyQuery, ResourceDecision, S3_ARN_PREFIX,
+};
 use crate::registry::{BucketRecord, OwnerId, Principal};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl;
@@ -78,8 +80,11 @@ impl AccessContext {
         match self.evaluate(action, object, |query| principal.decide(query)) {
             PolicyDecision::Denied => false,
             // Only a root key may manage a bucket policy that denies it.
-            PolicyDecision::Allowed if action.manages_policy() && principal.kind() != PrincipalKind::Root => {
-                self.acts_for_owner(action) && self.policy_decision(action, object) != ResourceDecision::Denied
+            PolicyDecision::Allowed
+                if action.manages_policy() && principal.kind() != PrincipalKind::Root =>
+            {
+                self.acts_for_owner(action)
+                    && self.policy_decision(action, object) != ResourceDecision::Denied
             }
             PolicyDecision::Allowed => self.allows_account(action, object),
             PolicyDecision::Silent => {
@@ -95,7 +100,8 @@ impl AccessContext {
     pub(super) fn is_denied(&self, action: Action, object: ObjectState<'_>) -> bool {
         self.policy_decision(action, object) == ResourceDecision::Denied
             || self.caller.limited().is_some_and(|principal| {
-                self.evaluate(action, object, |query| principal.decide(query)) == PolicyDecision::Denied
+                self.evaluate(action, object, |query| principal.decide(query))
+                    == PolicyDecision::Denied
             })
     }
 
@@ -138,7 +144,12 @@ impl AccessContext {
     }
 
     /// Describes the request to the policies that `decide` evaluates.
-    fn evaluate<T>(&self, action: Action, object: ObjectState<'_>, decide: impl FnOnce(&PolicyQuery<'_>) -> T) -> T {
+    fn evaluate<T>(
+        &self,
+        action: Action,
+        object: ObjectState<'_>,
+        decide: impl FnOnce(&PolicyQuery<'_>) -> T,
+    ) -> T {
         let key = self.key.as_deref();
         let (object_view, stage) = match object {
             ObjectState::Unread if action.needs_object() => {
@@ -251,14 +262,13 @@ impl AccessContext {
         if !request.headers.keys().any(|name| acl::is_header(name.as_str())) {
             return Ok(());
         }
-        let bucket_policy = self.policy_decision(action, object);
-        let is_allowed = |principal: &Principal| match self.evaluate(action, object, |query| principal.decide(query)) {
-            PolicyDecision::Allowed => true,
-            PolicyDecision::Denied => false,
-            PolicyDecision::Silent => self.allows(action, object),
+        let is_allowed = |principal: &Principal| {
+            self.evaluate(action, object, |query| principal.decide(query))
+                == PolicyDecision::Allowed
+                || self.allows(action, object)
         };
         let may_share = !shares_access(request) || self.caller.limited().is_none_or(is_allowed);
-        match may_share && bucket_policy != ResourceDecision::Denied {
+        match may_share && self.policy_decision(action, object) != ResourceDecision::Denied {
             true => Ok(()),
             false => Err(Code::AccessDenied.into()),
         }
