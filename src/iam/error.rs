@@ -4,6 +4,7 @@ use http::StatusCode;
 
 use crate::auth::{AuthCode, AuthError};
 use crate::registry::RegistryError;
+use crate::registry::iam::IamError;
 
 use super::xml::Xml;
 
@@ -43,10 +44,10 @@ codes! {
     InvalidAction BAD_REQUEST,
     InvalidClientTokenId FORBIDDEN,
     InvalidIdentityToken BAD_REQUEST,
-    InvalidInput BAD_REQUEST,
     LimitExceeded CONFLICT,
     MalformedPolicyDocument BAD_REQUEST,
     MalformedQueryString BAD_REQUEST,
+    MethodNotAllowed METHOD_NOT_ALLOWED,
     MissingAction BAD_REQUEST,
     MissingAuthenticationToken FORBIDDEN,
     NoSuchEntity NOT_FOUND,
@@ -103,6 +104,8 @@ impl From<AuthError> for QueryError {
         let code = match error.code {
             AuthCode::AccessDenied => Code::AccessDenied,
             AuthCode::InvalidAccessKeyId | AuthCode::InvalidToken => Code::InvalidClientTokenId,
+            AuthCode::ExpiredToken => Code::ExpiredToken,
+            AuthCode::ServiceUnavailable => Code::ServiceUnavailable,
             AuthCode::InvalidUri => Code::MalformedQueryString,
             AuthCode::RequestTimeTooSkewed => Code::RequestExpired,
             AuthCode::SignatureDoesNotMatch => Code::SignatureDoesNotMatch,
@@ -112,16 +115,19 @@ impl From<AuthError> for QueryError {
     }
 }
 
-impl From<RegistryError> for QueryError {
-    fn from(error: RegistryError) -> Self {
+impl From<IamError> for QueryError {
+    fn from(error: IamError) -> Self {
         let code = match &error {
-            RegistryError::Unavailable { .. } => Code::ServiceUnavailable,
-            // SDKs retry this code, whereas they do not retry `ConcurrentModification`.
-            RegistryError::Overtaken | RegistryError::Superseded => Code::Throttling,
-            RegistryError::NoSuchCredential => Code::NoSuchEntity,
-            RegistryError::CredentialExists => Code::EntityAlreadyExists,
-            RegistryError::Refused { .. } => Code::InvalidInput,
-            _ => Code::ServiceFailure,
+            IamError::NoSuchEntity(_) => Code::NoSuchEntity,
+            IamError::EntityAlreadyExists(_) => Code::EntityAlreadyExists,
+            IamError::DeleteConflict(_) => Code::DeleteConflict,
+            IamError::LimitExceeded(_) => Code::LimitExceeded,
+            IamError::MalformedPolicyDocument(_) => Code::MalformedPolicyDocument,
+            IamError::ValidationError(_) => Code::ValidationError,
+            IamError::PackedPolicyTooLarge(_) => Code::PackedPolicyTooLarge,
+            IamError::AccessDenied(_) => Code::AccessDenied,
+            IamError::Registry(RegistryError::Internal { .. }) => Code::ServiceFailure,
+            IamError::Registry(_) => Code::ServiceUnavailable,
         };
         Self::new(code, error.to_string())
     }

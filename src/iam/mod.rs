@@ -4,13 +4,15 @@
 //! and its rules. `table` lists every action with its parameters, resource and handler.
 //!
 //! # Invariants
-//! 1. Every signed action is authorized in `dispatch`, against the same state of the account that
+//! 1. Every IAM action is authorized in `dispatch`, against the same state of the account that
 //!    the action then reads or changes.
 //! 2. A request acts only in the caller's account, except that it may assume another account's role.
 //! 3. A session or a key with a policy of its own never obtains more rights than it has.
 //! 4. An unsupported action or parameter is rejected before anything is changed.
 //! 5. A body is read before authentication, so its size, its time and its memory are bounded.
 
+mod actions;
+mod call;
 mod dispatch;
 mod error;
 mod frontend;
@@ -18,7 +20,16 @@ mod metrics;
 mod operation;
 mod page;
 mod params;
+mod resource;
+mod s3_control;
+mod sts;
+mod table;
 mod unsigned;
 mod xml;
 
 pub(crate) use frontend::{IamConfig, IamFrontend};
+pub(crate) use s3_control::reject_s3_control;
+
+#[cfg(test)]
+#[path = "../../tests/fuzz/iam.rs"]
+mod fuzz;

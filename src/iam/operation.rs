@@ -1,12 +1,12 @@
 //! The description of an IAM or STS action, and the lookup of a request's action.
 
-use crate::registry::iam::Account;
+use crate::registry::Registry;
+use crate::registry::iam::{Account, AccountEdit, IamError};
 
 use super::call::Call;
 use super::error::{Code, QueryError, excerpt};
 use super::params::Params;
 use super::resource::Resource;
-use super::sts::StsAction;
 use super::unsigned::{self, Unsigned};
 use super::xml::Xml;
 use super::{sts, table};
@@ -45,21 +45,28 @@ impl Service {
     }
 }
 
-/// The contents of an action's result element, or its error.
-pub(super) type Outcome = Result<Xml, QueryError>;
+/// The contents of a signed action's result element, or its error.
+pub(super) type Outcome = Result<Xml, IamError>;
 
 /// The code that runs an action.
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
+    /// An action that needs a signature.
+    Signed(Signed),
+    /// An STS action that needs no signature.
+    Unsigned(Unsigned),
+}
+
+/// The code that runs a signed action.
+#[derive(Clone, Copy)]
+pub(super) enum Signed {
     /// An IAM action that reads the caller's account.
     Read(Resource, fn(&Account, &Call<'_>) -> Outcome),
     /// An IAM action that changes the caller's account. It runs again if another change wins the
-    /// compare-and-set.
-    Change(Resource, fn(&mut Account, &Call<'_>) -> Outcome),
-    /// A signed STS action.
-    Sts(StsAction),
-    /// An STS action that needs no signature.
-    Unsigned(Unsigned),
+    /// compare-and-swap.
+    Change(Resource, fn(&mut AccountEdit<'_>, &Call<'_>) -> Outcome),
+    /// An STS action, which authorizes the caller itself.
+    Sts(fn(&Registry, &Call<'_>) -> Outcome),
 }
 
 /// An action of the IAM or STS API. Its policy action is `SERVICE:NAME`.

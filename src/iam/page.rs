@@ -6,7 +6,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::error::QueryError;
+use crate::registry::iam::IamError;
+
 use super::params::Params;
 use super::xml::Xml;
 
@@ -28,7 +29,7 @@ impl<T> Page<T> {
     pub(super) fn select(
         params: &Params,
         items: impl IntoIterator<Item = (String, T)>,
-    ) -> Result<Self, QueryError> {
+    ) -> Result<Self, IamError> {
         let count = params.number("MaxItems", 1..=ITEMS_MAX)?.unwrap_or(DEFAULT_ITEMS) as usize;
         let after = params.get("Marker").map(decode_marker).transpose()?;
         let is_remaining = |key: &String| after.as_ref().is_none_or(|after| key > after);
@@ -50,10 +51,11 @@ impl<T> Page<T> {
     }
 }
 
-fn decode_marker(marker: &str) -> Result<String, QueryError> {
+fn decode_marker(marker: &str) -> Result<String, IamError> {
     let bytes = URL_SAFE_NO_PAD.decode(marker).ok();
     bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
-        QueryError::validation("The Marker is invalid. Use the Marker of the previous response.")
+        let message = "The Marker is invalid. Use the Marker of the previous response.";
+        IamError::ValidationError(message.to_owned())
     })
 }
 

@@ -7,11 +7,17 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use crate::auth::{Query, percent};
+use crate::registry::iam::{IamError, TagMap};
 
 use super::error::{Code, QueryError, excerpt};
 
 /// Maximum number of parameters in one request.
 const PARAMETERS_MAX: usize = 512;
+/// Maximum length of a value, in bytes. It bounds the text that policies are matched against.
+const VALUE_BYTES_MAX: usize = 4 << 10;
+/// The parameters that may be longer, because their parsers have limits of their own.
+const LONG_VALUES: [&str; 4] =
+    ["AssumeRolePolicyDocument", "Policy", "PolicyDocument", "WebIdentityToken"];
 
 /// The decoded parameters of a request. The type has no `Debug` implementation, because values can
 /// be passwords or tokens.
@@ -56,20 +62,22 @@ impl Params {
         Ok(())
     }
 
-    /// Rejects every parameter that is not in `supported`. An entry that ends in `[]` is a list of
-    /// strings, and an entry that ends in `{}` is a list of tags.
-    pub(super) fn check_supported(&self, supported: &[&str]) -> Result<(), QueryError> {
-        let is_supported = |name: &str, value: &str| {
-            matches!(name, "Action" | "Version")
-                || supported.iter().any(|entry| matches_entry(entry, name, value))
-        };
-        match self.0.iter().find(|(name, value)| !is_supported(name, value)) {
-            None => Ok(()),
-            Some((name, _)) => Err(QueryError::validation(format!(
-                "Quorate does not support the parameter {} for this action.",
-                excerpt(name)
-            ))),
+    /// Rejects every parameter that is too long or is not in `supported`. An entry that ends in `[]`
+    /// is a list.
+    pub(super) fn check_supported(&self, supported: &[&str]) -> Result<(), IamError> {
+        for (name, value) in &self.0 {
+            let is_supported = matches!(name.as_str(), "Action" | "Version")
+                || supported.iter().any(|entry| matches_entry(entry, name, value));
+            let message = if !is_supported {
+                format!("Quorate does not support the parameter {} for this action.", excerpt(name))
+            } else if value.len() > VALUE_BYTES_MAX && !LONG_VALUES.contains(&name.as_str()) {
+                format!("The parameter {} exceeds {VALUE_BYTES_MAX} bytes.", excerpt(name))
+            } else {
+                continue;
+            };
+            return Err(IamError::ValidationError(message));
         }
+        Ok(())
     }
 
     /// Returns the value of a parameter, which may be empty.
@@ -78,10 +86,10 @@ impl Params {
     }
 
     /// Returns the value of a parameter that must be present and must not be empty.
-    pub(super) fn required(&self, name: &str) -> Result<&str, QueryError> {
+    pub(super) fn required(&self, name: &str) -> Result<&str, IamError> {
         self.get(name)
             .filter(|value| !value.is_empty())
-            .ok_or_else(|| QueryError::validation(format!("The parameter {name} is required.")))
+            .ok_or_else(|| IamError::ValidationError(format!("The parameter {name} is required.")))
     }
 
     /// Returns the value of an optional integer parameter, which must be in `range`.
@@ -89,21 +97,21 @@ impl Params {
         &self,
         name: &str,
         range: RangeInclusive<u32>,
-    ) -> Result<Option<u32>, QueryError> {
+    ) -> Result<Option<u32>, IamError> {
         let parse = |text: &str| {
             text.parse::<u32>().ok().filter(|number| range.contains(number)).ok_or_else(|| {
                 let (min, max) = (range.start(), range.end());
                 let message = format!("The parameter {name} must be a number from {min} to {max}.");
-                QueryError::validation(message)
+                IamError::ValidationError(message)
             })
         };
         self.get(name).map(parse).transpose()
     }
 
     /// Returns the value of an optional parameter, which must be one of `choices`.
-    pub(super) fn choice(&self, name: &str, choices: &[&str]) -> Result<Option<&str>, QueryError> {
+    pub(super) fn choice(&self, name: &str, choices: &[&str]) -> Result<Option<&str>, IamError> {
         match self.get(name) {
-            Some(value) if !choices.contains(&value) => Err(QueryError::validation(format!(
+            Some(value) if !choices.contains(&value) => Err(IamError::ValidationError(format!(
                 "The parameter {name} must be one of: {}.",
                 choices.join(", ")
             ))),
@@ -112,12 +120,12 @@ impl Params {
     }
 
     /// Returns the value of a boolean parameter, which is false by default.
-    pub(super) fn flag(&self, name: &str) -> Result<bool, QueryError> {
+    pub(super) fn flag(&self, name: &str) -> Result<bool, IamError> {
         Ok(self.choice(name, &["true", "false"])? == Some("true"))
     }
 
     /// Returns the members of a list of strings.
-    pub(super) fn list(&self, name: &str) -> Result<Vec<&str>, QueryError> {
+    pub(super) fn list(&self, name: &str) -> Result<Vec<&str>, IamError> {
         let members: Vec<&str> = (1..=PARAMETERS_MAX)
             .map_while(|index| self.get(&format!("{name}.member.{index}")))
             .collect();
@@ -126,23 +134,23 @@ impl Params {
     }
 
     /// Returns the keys and values of a list of tags.
-    pub(super) fn tags(&self, name: &str) -> Result<Vec<(String, String)>, QueryError> {
+    pub(super) fn tags(&self, name: &str) -> Result<TagMap, IamError> {
         let tag = |index: usize| {
             let part = |part: &str| self.get(&format!("{name}.member.{index}.{part}"));
             Some((part("Key")?.to_owned(), part("Value")?.to_owned()))
         };
-        let tags: Vec<_> = (1..=PARAMETERS_MAX).map_while(tag).collect();
+        let tags: TagMap = (1..=PARAMETERS_MAX).map_while(tag).collect();
         self.check_complete(name, tags.len() * 2)?;
         Ok(tags)
     }
 
     /// Checks that the list `name` consists of exactly the `read` parameters that were read.
-    fn check_complete(&self, name: &str, read: usize) -> Result<(), QueryError> {
+    fn check_complete(&self, name: &str, read: usize) -> Result<(), IamError> {
         let prefix = format!("{name}.member.");
         match self.0.keys().filter(|key| key.starts_with(&prefix)).count() == read {
             true => Ok(()),
-            false => Err(QueryError::validation(format!(
-                "The members of {name} must be complete and numbered from 1 without gaps."
+            false => Err(IamError::ValidationError(format!(
+                "The members of {name} must be complete, distinct and numbered from 1 without gaps."
             ))),
         }
     }
@@ -150,7 +158,7 @@ impl Params {
 
 /// Returns whether the parameter `name` belongs to an entry of an action's parameter list.
 fn matches_entry(entry: &str, name: &str, value: &str) -> bool {
-    match entry.strip_suffix("[]").or_else(|| entry.strip_suffix("{}")) {
+    match entry.strip_suffix("[]") {
         None => entry == name,
         Some(list) => name.strip_prefix(list).is_some_and(|rest| {
             rest.starts_with(".member.") || (rest.is_empty() && value.is_empty())
@@ -160,7 +168,7 @@ fn matches_entry(entry: &str, name: &str, value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{PARAMETERS_MAX, Params};
+    use super::{PARAMETERS_MAX, Params, VALUE_BYTES_MAX};
     use crate::auth::Query;
 
     fn parse(body: &str) -> Option<Params> {
@@ -197,14 +205,17 @@ mod tests {
         assert!(parse("L.member.01=a").unwrap().list("L").is_err());
         assert!(parse("T.member.1.Key=k").unwrap().tags("T").is_err());
         let tags = parse("T.member.1.Key=k&T.member.1.Value=").unwrap().tags("T").unwrap();
-        assert_eq!(tags, [("k".to_owned(), String::new())]);
+        assert_eq!(tags, [("k".to_owned(), String::new())].into());
+        let twice = "T.member.1.Key=k&T.member.1.Value=a&T.member.2.Key=k&T.member.2.Value=b";
+        assert!(parse(twice).unwrap().tags("T").is_err());
     }
 
     #[test]
     fn unsupported_parameters_are_rejected() {
-        let check = |body| parse(body).unwrap().check_supported(&["Name", "Tags{}"]).is_ok();
+        let check = |body: &str| parse(body).unwrap().check_supported(&["Name", "Tags[]"]).is_ok();
 
         assert!(check("Action=A&Version=1&Name=n&Tags=") && check("Tags.member.1.Key=k"));
         assert!(!check("PermissionsBoundary=arn") && !check("Tags=k") && !check("Name.member.1=n"));
+        assert!(!check(&format!("Name={}", "n".repeat(VALUE_BYTES_MAX + 1))));
     }
 }

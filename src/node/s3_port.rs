@@ -6,7 +6,7 @@
 use axum::body::Body;
 use http::{Request, Response};
 
-use crate::iam::IamFrontend;
+use crate::iam::{IamFrontend, reject_s3_control};
 use crate::s3::S3Frontend;
 
 /// The frontends that share the S3 port. Clones are cheap and share their state.
@@ -23,6 +23,9 @@ impl S3Port {
     pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
         if self.iam.recognizes(&request) {
             return self.iam.handle(request).await;
+        }
+        if let Some(response) = reject_s3_control(&request) {
+            return response;
         }
         self.s3.handle(request).await
     }
