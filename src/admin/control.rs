@@ -2,6 +2,8 @@
 
 use async_trait::async_trait;
 
+use crate::env::UnixMillis;
+use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, Website};
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
@@ -201,6 +203,14 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// members.
     async fn secret(&self, _change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support secret rotation"))
+    }
+
+    /// Returns the registry that stores the identities of all accounts, and the current time.
+    ///
+    /// # Errors
+    /// Returns an error if this node cannot decrypt the registry.
+    fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this node does not support users and roles"))
     }
 
     /// Creates a credential.

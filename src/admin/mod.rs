@@ -15,6 +15,7 @@ mod control;
 mod disks;
 mod encryption;
 mod error;
+mod identity;
 mod layout;
 mod model;
 mod nodes;
@@ -43,6 +44,14 @@ pub use encryption::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use error::{AdminError, ErrorKind};
+pub use identity::{
+    AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, CreateAccessKeyRequest,
+    CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,
+    CreateUserRequest, DEFAULT_ACCOUNT, DeleteQuery, GroupInfo, InlinePolicy, PoliciesInfo,
+    PolicyChanges, PolicyInfo, PolicyVersionInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest,
+    SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
+    UserInfo,
+};
 pub use layout::{CommitRequest, LayoutChange};
 pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,

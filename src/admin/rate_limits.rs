@@ -10,6 +10,7 @@ use axum::routing::patch;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
+use crate::registry::settings::policy::AccountNumber;
 use crate::registry::settings::{AccessLogging, RateLimits, RateLimitsChange, Website};
 
 use super::api::{BucketInfo, KeyInfo};
@@ -17,12 +18,15 @@ use super::control::ClusterControl;
 use super::error::{AdminError, ErrorKind};
 use super::ranges::BucketDetails;
 
-/// A credential with the rate limits of its account.
+/// A credential with the number and the rate limits of its account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyReport {
     /// The credential.
     #[serde(flatten)]
     pub key: KeyInfo,
+    /// The twelve-digit number that identifies the credential's account in ARNs.
+    #[serde(default)]
+    pub account_number: String,
     /// The rate limits of the credential's account.
     #[serde(default)]
     pub rate_limits: RateLimits,
@@ -83,7 +87,8 @@ pub trait RateLimitControl: Send + Sync {
 impl KeyReport {
     pub(super) fn new(control: &dyn ClusterControl, key: KeyInfo) -> Self {
         let limits = control.rate_limits().map(|limits| limits.account_limits(&key.owner_id));
-        Self { key, rate_limits: limits.unwrap_or_default() }
+        let account_number = AccountNumber::of(&key.owner_id).to_string();
+        Self { key, account_number, rate_limits: limits.unwrap_or_default() }
     }
 }
 

@@ -107,6 +107,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::disks::routes())
         .merge(super::object_health::routes())
         .merge(super::secret::routes())
+        .merge(super::identity::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, require_token));
@@ -383,7 +384,12 @@ async fn rotate_key(
 async fn delete_key(
     State(control): Control,
     Path(id): Path<String>,
+    query: Result<Query<super::DeleteQuery>, QueryRejection>,
 ) -> Result<StatusCode, AdminError> {
+    let Query(query) = query.map_err(|rejection| invalid(&rejection.body_text()))?;
+    if !query.force {
+        super::identity::check_credential_deletion(&*control, &id)?;
+    }
     control.delete_key(&id).await.map(|()| StatusCode::NO_CONTENT)
 }
 

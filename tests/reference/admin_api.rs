@@ -10,7 +10,7 @@ use syn::{Expr, ExprMethodCall};
 
 use crate::admin::{
     AdminError, BucketInfo, BucketReport, BucketSummary, BytesReport, ClusterStatus, CommitRequest,
-    CreateBucketRequest, CreateKeyRequest, DiskChange, DisksReport, EncryptionChange,
+    CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport, EncryptionChange,
     EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport,
     InitRequest, KeyCreated, KeyReport, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
     LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval,
@@ -23,6 +23,9 @@ use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 use crate::generated::source::{Source, callee, string_literal};
 use crate::registry::settings::RateLimitsChange;
 use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
+
+#[path = "admin_identities.rs"]
+mod identities;
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -44,14 +47,26 @@ const MONITORING: [(&str, &str, &str, &str); 4] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 3] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
+    (
+        "/v1/accounts/{account}",
+        "account",
+        "The account's number or owner ID, the access key ID or name of its credential, or `-` for \
+         the root credential's account.",
+    ),
+    ("/v1/accounts/{account}/users/{name}", "name", "The user name."),
+    ("/v1/accounts/{account}/groups/{name}", "name", "The group name."),
+    ("/v1/accounts/{account}/roles/{name}", "name", "The role name."),
+    ("/v1/accounts/{account}/policies/{name}", "name", "The policy's name or ARN."),
+    ("/v1/accounts/{account}/oidc-providers/{name}", "name", "The provider's URL or ARN."),
+    ("/v1/accounts/{account}/access-keys/{name}", "name", "The access key ID."),
     ("/v1/buckets/{name}", "name", "The bucket name."),
     ("/v1/keys/{id}", "id", "The access key ID."),
     ("/v1/nodes/{name}", "name", "The member's name or node ID."),
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 7] {
+fn operations() -> [(&'static str, Vec<Operation>); 8] {
     [
         ("cluster", cluster_operations()),
         ("membership", membership_operations()),
@@ -60,6 +75,7 @@ fn operations() -> [(&'static str, Vec<Operation>); 7] {
         ("objects", object_operations()),
         ("encryption", encryption_operations()),
         ("credentials", credential_operations()),
+        ("identities", identities::operations()),
     ]
 }
 
@@ -330,8 +346,10 @@ fn credential_operations() -> Vec<Operation> {
         op(
             "delete /v1/keys/{id}",
             "deleteKey",
-            "Delete a credential. Its buckets are not deleted.",
-        ),
+            "Delete a credential. Its buckets are not deleted. Without `force`, the request fails \
+             with `DANGEROUS` if the credential's account has identities, which would be deleted.",
+        )
+        .query::<DeleteQuery>(),
         op(
             "post /v1/keys/{id}/rotate",
             "rotateKey",

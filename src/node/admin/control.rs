@@ -22,11 +22,12 @@ use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::{CatalogError, ReplicaContents};
-use crate::env::Monotonic;
+use crate::env::{Monotonic, UnixMillis};
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
 use crate::node::secrets::Secrets;
 use crate::node::start::Node;
+use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
 use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
 use crate::replication::Level;
@@ -37,7 +38,7 @@ use crate::types::{Key, NodeId, Zone};
 
 use super::history::format_timestamp;
 use super::limits::updated_quota;
-use super::owners::OwnerResources;
+use super::owners::{OwnerResources, with_secret};
 use super::traffic::TrafficHistory;
 
 /// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
@@ -222,15 +223,6 @@ impl AdminBackend {
             holding,
             stamp: timestamp.map(format_timestamp),
         }
-    }
-}
-
-fn with_secret(credential: &Credential) -> KeyCreated {
-    KeyCreated {
-        access_key_id: credential.access_key_id.clone(),
-        secret_access_key: credential.secret_access_key.clone(),
-        owner_id: credential.owner.0.clone(),
-        name: credential.name.clone(),
     }
 }
 
@@ -536,6 +528,11 @@ impl ClusterControl for AdminBackend {
 
     async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
         self.retire_generation(request).await
+    }
+
+    fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
+        self.node.check_secret()?;
+        Ok((self.node.directory.clone(), self.node.seams.clock.wall()))
     }
 
     async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::{GrantInfo, KeyInfo};
+use crate::admin::{GrantInfo, KeyCreated, KeyInfo};
 use crate::registry::settings::Quota;
 use crate::registry::{Credential, OwnerId};
 
@@ -26,5 +26,15 @@ impl OwnerResources {
             grants: self.grants.get(&credential.owner).cloned().unwrap_or_default(),
             quota,
         }
+    }
+}
+
+/// Describes a credential that was just created or rotated, including its secret.
+pub(super) fn with_secret(credential: &Credential) -> KeyCreated {
+    KeyCreated {
+        access_key_id: credential.access_key_id.clone(),
+        secret_access_key: credential.secret_access_key.clone(),
+        owner_id: credential.owner.0.clone(),
+        name: credential.name.clone(),
     }
 }
