@@ -89,6 +89,9 @@ pub(super) enum KeyCommand {
     Delete {
         /// Access key ID of the credential
         access_key_id: String,
+        /// Also delete the users, groups, roles and policies of the credential's account
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -132,8 +135,9 @@ pub(super) async fn run(
             let key: KeyCreated = admin.post(&path, &serde_json::json!({})).await?;
             Report::formatted(output, &key, render_new_secret)
         }
-        KeyCommand::Delete { access_key_id } => {
-            admin.delete(&path(&access_key_id)).await?;
+        KeyCommand::Delete { access_key_id, force } => {
+            let query = if force { "?force=true" } else { "" };
+            admin.delete(&format!("{}{query}", path(&access_key_id))).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": access_key_id }), |_| {
                 format!("Deleted credential {access_key_id}.\n")
             })
@@ -210,6 +214,7 @@ fn render_keys(keys: &[KeyReport]) -> String {
     let mut table = Table::new(&[
         "Access key ID",
         "Name",
+        "Account",
         "Created",
         "Buckets",
         "Grants",
@@ -217,10 +222,11 @@ fn render_keys(keys: &[KeyReport]) -> String {
         "Rate limits",
         "Owner",
     ]);
-    for KeyReport { key, rate_limits } in keys {
+    for KeyReport { key, account_number, rate_limits } in keys {
         table.row([
             key.access_key_id.clone(),
             key.name.clone(),
+            account_number.clone(),
             format_time(key.created_unix_ms),
             key.buckets.join(", "),
             key.grants

@@ -22,6 +22,7 @@ mod encryption;
 mod endpoints;
 mod health;
 mod hints;
+mod identity;
 mod key;
 mod kv;
 mod layout;
@@ -171,6 +172,8 @@ enum Command {
     /// Manage S3 credentials (access keys) and their bucket permissions
     #[command(subcommand)]
     Key(key::KeyCommand),
+    #[command(flatten)]
+    Identity(identity::IdentityCommand),
     /// Configure encryption at rest and manage encryption keys
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
@@ -266,6 +269,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
+        Command::Identity(command) => identity::run(&admin()?, command, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
