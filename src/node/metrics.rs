@@ -1,6 +1,7 @@
 //! Node-wide gauges for memory, disk usage, peers, quorums and rebalancing. Background workers
 //! update them periodically from the statistics of the lower layers.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use prometheus::{IntGauge, IntGaugeVec};
@@ -8,6 +9,8 @@ use tikv_jemalloc_ctl::{epoch, stats};
 
 use crate::env::metrics::{gauge, gauges};
 use crate::membership::{Liveness, PeerState};
+use crate::registry::Registry;
+use crate::registry::iam::IdentityKind;
 use crate::ring::Layout;
 use crate::store::{DiskSpace, MetaStats, SegmentStats};
 use crate::topology::TransferProgress;
@@ -107,6 +110,28 @@ static REPLICAS_TO_HAND_OFF: LazyLock<IntGauge> = LazyLock::new(|| {
          handing off.",
     )
 });
+static IDENTITIES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    gauges(
+        "quorate_iam_identities",
+        "Number of identities in all accounts of the cluster. The kind label is user, group, role, \
+         root_key (the credentials of accounts) or access_key (all other access keys).",
+        &["kind"],
+    )
+});
+
+/// Updates the gauges for the users, groups, roles and access keys of all accounts.
+pub(super) fn update_identities(registry: &Registry) {
+    let credentials = registry.credentials();
+    let owners: BTreeSet<_> = credentials.iter().map(|credential| &credential.owner).collect();
+    let accounts: Vec<_> = owners.into_iter().flat_map(|owner| registry.account(owner)).collect();
+    for kind in IdentityKind::ALL {
+        let count: usize = accounts.iter().map(|account| account.identities(kind).count()).sum();
+        set(&IDENTITIES.with_label_values(&[kind.noun()]), count as u64);
+    }
+    let keys: usize = accounts.iter().map(|account| account.keys().count()).sum();
+    set(&IDENTITIES.with_label_values(&["access_key"]), keys as u64);
+    set(&IDENTITIES.with_label_values(&["root_key"]), credentials.len() as u64);
+}
 
 /// Updates the rebalance gauges. `own` is this node's share of the remaining work.
 pub(super) fn update_rebalance(version: u64, partitions_left: u32, own: &TransferProgress) {

@@ -77,6 +77,7 @@ impl Node {
     }
 
     async fn publish_stats(&self) {
+        metrics::update_identities(&self.directory);
         self.update_rebalance_metrics();
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.seams.meta));
         let measure = move || {
