@@ -11,13 +11,14 @@ use axum::extract::{Path, State};
 use serde::Serialize;
 
 use crate::registry::settings::{
-    OpenUploads, Quota, RateLimits, Right, Rights, StorageAmount, StorageClass,
+    OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
 };
-use crate::registry::{BucketRecord, OwnerId, Registry, Versioning};
+use crate::registry::{BucketRecord, Registry, Versioning};
 use crate::replication::Level;
 
 use super::error::ConsoleError;
 use super::frontend::ConsoleState;
+use super::rights::{Permissions, account_rights};
 use super::sessions::{Principal, SessionKey};
 
 /// A bucket as presented to a session.
@@ -48,11 +49,6 @@ pub(super) struct BucketView {
     rights: Vec<Right>,
 }
 
-fn rights(bucket: &BucketRecord, account: &OwnerId) -> Vec<Right> {
-    let all_rights = Rights::all().list().into_iter();
-    all_rights.filter(|right| bucket.lets(account, *right)).collect()
-}
-
 /// Returns the credential that an operator's requests use for `bucket`: the bucket owner's
 /// credential, or otherwise the credential with the most permissions. This does not escalate
 /// privileges, because an operator can create a credential with full access.
@@ -60,7 +56,7 @@ fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc
     let credential = registry.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();
         let credentials = grantees.filter_map(|(owner, _)| registry.credential_of(owner));
-        credentials.max_by_key(|credential| rights(bucket, &credential.owner).len())
+        credentials.max_by_key(|credential| account_rights(bucket, &credential.owner).len())
     })?;
     Some(Arc::new(SessionKey::from(&*credential)))
 }
@@ -83,14 +79,26 @@ impl ConsoleState {
             .ok_or_else(|| ConsoleError::NoCredential(bucket.into()))
     }
 
-    /// Describes `bucket`. Returns `None` if the session has no access to it.
-    fn view(&self, principal: &Principal, bucket: &BucketRecord) -> Option<BucketView> {
-        let credential = match principal {
-            Principal::Operator => operator_credential(self.config.catalog.directory(), bucket),
-            Principal::Key(credential) if rights(bucket, &credential.account).is_empty() => {
-                return None;
+    /// Returns the permissions of a session, or `None` for an operator.
+    fn permissions(&self, principal: &Principal) -> Result<Option<Permissions>, ConsoleError> {
+        match principal {
+            Principal::Operator => Ok(None),
+            Principal::Key(key) => Ok(Some(Permissions::of(self.resolve(key)?))),
+        }
+    }
+
+    /// Describes `bucket` for a session with these permissions, or for an operator. Returns `None`
+    /// if the session has no access to it.
+    fn view(&self, permissions: Option<&Permissions>, bucket: &BucketRecord) -> Option<BucketView> {
+        let (used_as, rights) = match permissions {
+            Some(permissions) => {
+                let rights = Some(permissions.rights(bucket)).filter(|it| !it.is_empty())?;
+                (Some(permissions.name().to_owned()), rights)
             }
-            Principal::Key(credential) => Some(Arc::clone(credential)),
+            None => match operator_credential(self.config.catalog.directory(), bucket) {
+                Some(key) => (Some(key.name.clone()), account_rights(bucket, &key.account)),
+                None => (None, Vec::new()),
+            },
         };
         Some(BucketView {
             name: bucket.name.to_string(),
@@ -110,10 +118,8 @@ impl ConsoleState {
             rate_limits: bucket.settings.rate_limits,
             holds: None,
             open_uploads: None,
-            used_as: credential.as_ref().map(|credential| credential.name.clone()),
-            rights: credential
-                .map(|credential| rights(bucket, &credential.account))
-                .unwrap_or_default(),
+            used_as,
+            rights,
         })
     }
 }
@@ -123,8 +129,11 @@ pub(super) async fn list_buckets(
     principal: Principal,
 ) -> Result<Json<Vec<BucketView>>, ConsoleError> {
     shared.check_ready()?;
+    let permissions = shared.permissions(&principal)?;
     let buckets = shared.config.catalog.directory().buckets();
-    Ok(Json(buckets.iter().filter_map(|bucket| shared.view(&principal, bucket)).collect()))
+    Ok(Json(
+        buckets.iter().filter_map(|bucket| shared.view(permissions.as_ref(), bucket)).collect(),
+    ))
 }
 
 pub(super) async fn get_bucket(
@@ -136,9 +145,9 @@ pub(super) async fn get_bucket(
     let catalog = &shared.config.catalog;
     let missing = || ConsoleError::NoBucket(name.clone());
     let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
-    let view = shared.view(&principal, &bucket).ok_or_else(missing)?;
-    // Hide usage from write-only credentials, because it reveals what other clients wrote.
-    let may_see_usage = principal == Principal::Operator || view.rights.contains(&Right::Read);
+    let permissions = shared.permissions(&principal)?;
+    let view = shared.view(permissions.as_ref(), &bucket).ok_or_else(missing)?;
+    let may_see_usage = permissions.is_none_or(|permissions| permissions.may_see_usage(&bucket));
     let usage = if may_see_usage { Some(catalog.usage_of(&bucket).await) } else { None };
     let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
     Ok(Json(BucketView { holds, open_uploads, ..view }))

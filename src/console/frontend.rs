@@ -17,6 +17,7 @@ use crate::audit::{self, Api as AuditedApi};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
 use crate::federation::Federation;
+use crate::registry::iam::{Principal as KeyPrincipal, PrincipalError};
 
 use super::error::ConsoleError;
 use super::proxy::Api;
@@ -149,11 +150,11 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
         let principal = principal.ok_or(ConsoleError::NoSession)?;
         if let Self::Key(credential) = &principal {
             state.check_ready()?;
-            let current = state.config.catalog.directory().credential(&credential.access_key_id);
-            if current.is_none_or(|it| SessionKey::from(&*it) != **credential) {
+            let resolved = state.resolve(credential);
+            if matches!(resolved, Err(ConsoleError::NoSession)) {
                 state.sessions.remove(token);
-                return Err(ConsoleError::NoSession);
             }
+            resolved?;
         }
         Ok(principal)
     }
@@ -190,6 +191,22 @@ impl ConsoleState {
         reason.map_or(Ok(()), |reason| Err(ConsoleError::Unavailable(reason)))
     }
 
+    /// Returns the current principal of a session's key, or an error if the key no longer works.
+    pub(super) fn resolve(&self, key: &SessionKey) -> Result<Arc<KeyPrincipal>, ConsoleError> {
+        let registry = self.config.catalog.directory();
+        match registry.principal(&key.access_key_id, key.session_token.as_deref()) {
+            Ok(principal) => {
+                let is_same = principal.secret_access_key() == key.secret_access_key
+                    && *principal.account() == key.account;
+                is_same.then_some(principal).ok_or(ConsoleError::NoSession)
+            }
+            Err(error @ PrincipalError::Behind) => {
+                Err(ConsoleError::Unavailable(error.to_string()))
+            }
+            Err(_) => Err(ConsoleError::NoSession),
+        }
+    }
+
     fn verify(&self, request: &SignInRequest) -> Result<Principal, ConsoleError> {
         let secrets_match =
             |one: &str, other: &str| SecretHash::of(one).matches(SecretHash::of(other));
@@ -200,11 +217,17 @@ impl ConsoleState {
             SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
             SignInRequest::Owner { access_key_id, secret_access_key } => {
                 self.check_ready()?;
-                let stored = self.config.catalog.directory().credential(access_key_id);
+                let stored = self.config.catalog.directory().principal(access_key_id, None).ok();
                 let verified =
-                    stored.filter(|it| secrets_match(secret_access_key, &it.secret_access_key));
+                    stored.filter(|it| secrets_match(secret_access_key, it.secret_access_key()));
                 let key = verified.ok_or(ConsoleError::WrongCredential)?;
-                Ok(Principal::Key(Arc::new(SessionKey::from(&*key))))
+                Ok(Principal::Key(Arc::new(SessionKey {
+                    access_key_id: access_key_id.clone(),
+                    secret_access_key: secret_access_key.clone(),
+                    session_token: None,
+                    account: key.account().clone(),
+                    name: key.name().to_owned(),
+                })))
             }
         }
     }

@@ -8,7 +8,8 @@
 //! # Invariants
 //! 1. Without a session, only static assets, sign-in and presigned downloads are served.
 //! 2. A credential's session never reaches the admin API, and accesses S3 only as that credential.
-//!    The session ends when the credential is deleted or its secret changes.
+//!    The session ends when the key is deleted, disabled or expired, or its secret changes. A
+//!    user's session has the user's permissions, never those of the account.
 //! 3. The session token is sent in a header, never in a cookie, because browsers send cookies to
 //!    all ports of a host and attach them to cross-site requests.
 //! 4. An object is never rendered as a document in the console's origin.
@@ -20,6 +21,7 @@ mod error;
 mod frontend;
 mod links;
 mod proxy;
+mod rights;
 mod sessions;
 mod sign_on;
 

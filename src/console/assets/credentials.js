@@ -25,7 +25,7 @@ const CLIENTS = {
 
 const path = (key) => `keys/${encodeURIComponent(key.access_key_id)}`;
 
-function showSecret({ name, access_key_id: id, secret_access_key: secret }) {
+export function showSecret({ name, access_key_id: id, secret_access_key: secret }) {
   const lines = h('div');
   const choose = (client) => fill(lines, pasteable(CLIENTS[client]({ id, secret, url: endpoint(), region: session.region })));
   choose('AWS CLI');
@@ -52,8 +52,9 @@ const rotate = (key) => ask({
 const remove = (key) => ask({
   title: `Delete ${key.name}`, action: 'Delete', isDangerous: true,
   text: `Applications that use this access key will lose access immediately.${key.buckets.length ? ' Its buckets are not deleted, but only access keys with a grant can use them.' : ''}`,
-  line: () => sh`quorate key delete ${key.access_key_id}`,
-  run: () => admin('DELETE', path(key)),
+  fields: [{ label: 'Also delete the users, groups, roles and policies of its account', name: 'force', type: 'checkbox' }],
+  line: ({ force }) => sh`quorate key delete ${key.access_key_id} ${[force && '--force']}`,
+  run: ({ force }) => admin('DELETE', `${path(key)}?force=${force}`),
 });
 
 const limit = (key) => ask({
@@ -96,6 +97,7 @@ export async function show(page) {
   fill(page.root, heading('Access keys', does('Create access key', create, 'primary')), card(null, { line: 'quorate key list' },
     !keys.length ? empty('No access keys', note('Applications use access keys to sign S3 requests.')) : table('Access keys', [
       { title: 'Name', kind: 'name prose', cell: (key) => [key.name, h('code.below', { title: `Created ${moment(key.created_unix_ms)}` }, key.access_key_id)] },
+      { title: 'Account', cell: (key) => h('a', { href: to('users', { account: key.account_number }) }, key.account_number) },
       { title: 'Owned buckets', kind: 'prose', cell: owned },
       { title: 'Grants', kind: 'prose', cell: grants },
       { title: 'Quota', cell: (key) => quota(key.quota) },

@@ -72,7 +72,7 @@ async function draw(page, known) {
     return;
   }
   try {
-    page.title(known.menu ?? page.parameters.bucket);
+    page.title(known.menu ?? page.parameters.bucket ?? PAGES[known.under].menu);
     await (await known.load()).show(page);
   } catch (error) {
     fill(page.root, heading('Cannot load this page'), problem(error), h('p', null, button('Try again', page.reload)));

@@ -12,6 +12,10 @@ export const PAGES = {
   object: { load: () => import('./object.js'), under: 'buckets' },
   settings: { load: () => import('./settings.js'), under: 'buckets' },
   credentials: { load: () => import('./credentials.js'), menu: 'Access keys', isForOperators: true },
+  users: { load: () => import('./users.js'), menu: 'Identities', isForOperators: true },
+  groups: { load: () => import('./groups.js'), under: 'users', isForOperators: true },
+  policies: { load: () => import('./policies.js'), under: 'users', isForOperators: true },
+  roles: { load: () => import('./roles.js'), under: 'users', isForOperators: true },
 };
 
 /** The address of a page; parameters without a value are left out. */

@@ -72,6 +72,7 @@ function control({ type = 'text', options, value, ...more }) {
     const option = (it) => h('option', { value: it.value ?? it, selected: (it.value ?? it) === value }, it.label ?? it);
     return h('select', more, options.map(option));
   }
+  if (type === 'textarea') return h('textarea', { spellcheck: 'false', ...more }, value);
   if (type === 'checkbox') return h('input', { type, checked: Boolean(value), ...more });
   return h('input', { type, value, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', ...more });
 }

@@ -23,6 +23,7 @@ mod edit;
 mod error;
 mod identities;
 mod index;
+mod named_objects;
 mod names;
 mod policies;
 mod principal;
