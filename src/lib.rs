@@ -54,6 +54,7 @@ pub mod admin;
 pub mod console;
 mod iam;
 pub mod kv;
+mod minio_admin;
 pub mod s3;
 
 pub mod node;

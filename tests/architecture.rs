@@ -35,6 +35,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("topology", 7),
     ("object_health", 8),
     ("kv", 8),
+    ("minio_admin", 8),
     ("s3", 8),
     ("iam", 8),
     ("admin", 8),

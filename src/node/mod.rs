@@ -23,6 +23,7 @@ mod layout_overrides;
 mod listeners;
 mod memory;
 mod metrics;
+mod minio_admin;
 mod minio_volume;
 mod peer_readiness;
 mod peers;

@@ -3,10 +3,13 @@
 //! The router looks only at the request line and the headers. Each frontend authenticates its own
 //! requests, and a request that no other frontend recognizes is an S3 request.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use http::{Request, Response};
 
 use crate::iam::{IamFrontend, reject_s3_control};
+use crate::minio_admin::MinioAdminFrontend;
 use crate::s3::S3Frontend;
 
 /// The frontends that share the S3 port. Clones are cheap and share their state.
@@ -16,6 +19,8 @@ pub(super) struct S3Port {
     pub(super) s3: S3Frontend,
     /// The IAM and STS query APIs.
     pub(super) iam: IamFrontend,
+    /// The MinIO admin API.
+    pub(super) minio_admin: Arc<MinioAdminFrontend>,
 }
 
 impl S3Port {
@@ -26,6 +31,9 @@ impl S3Port {
         }
         if let Some(response) = reject_s3_control(&request) {
             return response;
+        }
+        if self.minio_admin.recognizes(&request) {
+            return Box::pin(self.minio_admin.handle(request)).await;
         }
         self.s3.handle(request).await
     }

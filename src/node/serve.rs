@@ -521,7 +521,8 @@ async fn open_client_ports(
             entropy: Arc::clone(entropy),
         },
     );
-    let port = S3Port { s3: frontend, iam };
+    let minio_admin = super::minio_admin::frontend(config, node, &clock);
+    let port = S3Port { s3: frontend, iam, minio_admin };
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {

@@ -200,9 +200,6 @@ impl S3Frontend {
             let page = welcome::page(&request, peer, self.shared.console);
             return Ok(Dispatch::Responded("Welcome", page));
         }
-        if let Some(reply) = unsupported_apis::respond(&request, |name| self.is_bucket(name), ids) {
-            return Ok(Dispatch::Responded("Refused", reply));
-        }
         unsupported_apis::reject_event_subscription(&request)?;
         match form::decoder(&request) {
             Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
