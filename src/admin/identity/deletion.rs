@@ -155,7 +155,9 @@ pub(in crate::admin) fn check_credential_deletion(
     let Some(credential) = credential.filter(|it| it.owner != Registry::root_account()) else {
         return Ok(());
     };
-    let account = registry.account(&credential.owner).map_err(super::target::admin_error)?;
+    let account = registry.account(&credential.owner).map_err(|error| {
+        needs_force(format!("cannot check the dependents of credential '{access_key_id}': {error}"))
+    })?;
     let mut dependents = Vec::new();
     for kind in IdentityKind::ALL {
         dependents.extend(account.identities(kind).map(|identity| label(identity)));
