@@ -580,6 +580,8 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
     reads = {path: item["get"] for path, item in document["paths"].items() if "get" in item and path.startswith("/v1")}
 
+    # test_identity_commands.py checks the routes of an account, because they need identities.
+    reads = {path: operation for path, operation in reads.items() if "{account}" not in path}
     for path, operation in reads.items():
         query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
         query = "?state=degraded" if path == "/v1/objects" else query
