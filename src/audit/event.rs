@@ -1,6 +1,7 @@
 //! The audit event and its JSON form. The field names are public, so they must not change.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -47,7 +48,7 @@ pub(crate) enum Authentication {
 /// An authenticated caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Identity {
-    /// The kind of caller: `root`, `user`, `role`, `external` or `operator`.
+    /// The kind of caller: `root`, `user`, `role`, `external`, `federated` or `operator`.
     #[serde(rename = "type")]
     pub(crate) kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,6 +115,9 @@ pub(crate) struct Event {
     /// The user, role, policy or other entity on which the request acted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resource: Option<String>,
+    /// The harmless parameters of a request that changes identities.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) parameters: BTreeMap<&'static str, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) issued_access_key_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

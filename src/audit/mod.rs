@@ -8,7 +8,7 @@
 //! # Invariants
 //! 1. Every request that reaches a frontend produces exactly one event, even if the client
 //!    disconnects. Only the requests for which a frontend calls [`omit`] produce none.
-//! 2. An event contains no secret. It holds no body and no error message, and only the headers and
+//! 2. An event contains no secret. It holds no error message, and only the headers, parameters and
 //!    query values that are known to be harmless (`redaction`).
 //! 3. A line is one JSON object without control characters or line separators.
 //! 4. A request never waits for a destination. Each queue is bounded, and a line that does not fit
@@ -33,8 +33,8 @@ mod tests;
 pub(crate) use destination::{Destination, Sink, SinkError};
 pub(crate) use event::{Api, Authentication, DeletedKey, Event, Identity, clipped};
 pub(crate) use notes::{
-    auth_error, claimed_key, error, issued_key, note, object, omit, operation, operator, principal,
-    resource, via_console,
+    auth_error, claimed_key, error, issued_key, note, object, omit, operation, operator, parameter,
+    principal, resource, via_console,
 };
 pub(crate) use recorder::{Observer, Recorder, RecorderConfig};
 

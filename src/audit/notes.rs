@@ -49,6 +49,11 @@ pub(crate) fn resource(name: &str) {
     });
 }
 
+/// Records a parameter of the request, whose value must not be a secret.
+pub(crate) fn parameter(name: &'static str, value: &str) {
+    note(|event| drop(event.parameters.insert(name, clipped(value))));
+}
+
 /// Records the error code of the response.
 pub(crate) fn error(code: impl Into<Cow<'static, str>>) {
     note(|event| event.error = Some(code.into()));

@@ -154,7 +154,9 @@ impl FromRequestParts<Arc<ConsoleState>> for Principal {
             if matches!(resolved, Err(ConsoleError::NoSession)) {
                 state.sessions.remove(token);
             }
-            resolved?;
+            audit::principal(&*resolved?);
+        } else {
+            audit::operator();
         }
         Ok(principal)
     }
@@ -212,15 +214,19 @@ impl ConsoleState {
             |one: &str, other: &str| SecretHash::of(one).matches(SecretHash::of(other));
         match request {
             SignInRequest::Operator { token } if secrets_match(token, &self.config.admin_token) => {
+                audit::operator();
                 Ok(Principal::Operator)
             }
             SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
             SignInRequest::Owner { access_key_id, secret_access_key } => {
                 self.check_ready()?;
                 let stored = self.config.catalog.directory().principal(access_key_id, None).ok();
-                let verified =
-                    stored.filter(|it| secrets_match(secret_access_key, it.secret_access_key()));
-                let key = verified.ok_or(ConsoleError::WrongCredential)?;
+                let key = stored.ok_or(ConsoleError::WrongCredential)?;
+                if !secrets_match(secret_access_key, key.secret_access_key()) {
+                    audit::claimed_key(access_key_id);
+                    return Err(ConsoleError::WrongCredential);
+                }
+                audit::principal(&key);
                 Ok(Principal::Key(Arc::new(SessionKey {
                     access_key_id: access_key_id.clone(),
                     secret_access_key: secret_access_key.clone(),
@@ -291,6 +297,13 @@ async fn describe(
 async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
     audit::operation(AuditedApi::Console, "SignOut");
     if let Some(token) = token(&headers) {
+        match state.sessions.principal(token, state.config.clock.monotonic()) {
+            Some(Principal::Operator) => audit::operator(),
+            Some(Principal::Key(key)) => {
+                state.resolve(&key).iter().for_each(|it| audit::principal(it))
+            }
+            None => {}
+        }
         state.sessions.remove(token);
     }
     StatusCode::NO_CONTENT

@@ -9,6 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
+use crate::audit::{self, Api};
 use crate::auth::percent;
 
 use super::error::ConsoleError;
@@ -72,6 +73,11 @@ pub(super) async fn create_link(
     request: Result<Json<LinkRequest>, JsonRejection>,
 ) -> Result<Json<Link>, ConsoleError> {
     let Json(request) = request.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    audit::operation(
+        Api::Console,
+        if request.share.is_some() { "ShareObject" } else { "CreateDownloadLink" },
+    );
+    audit::object(&request.bucket, &request.key);
     let credential = state.credential_for(&principal, &request.bucket)?;
     let object = format!("{}/{}", request.bucket, request.key);
     let mut target = "/".to_owned();

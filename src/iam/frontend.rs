@@ -33,6 +33,18 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFERED_BYTES_PER_ADDRESS_MAX: usize = 4 << 20;
 /// Maximum total size of all in-flight request bodies, in bytes.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
+/// The parameters that the audit log records. None of them is a secret.
+const AUDITED_PARAMETERS: [&str; 9] = [
+    "AccessKeyId",
+    "GroupName",
+    "PolicyArn",
+    "PolicyName",
+    "RoleName",
+    "RoleSessionName",
+    "Status",
+    "UserName",
+    "VersionId",
+];
 
 /// The settings and injected dependencies of the frontend.
 #[derive(Clone)]
@@ -145,6 +157,9 @@ impl IamFrontend {
             Ok(operation) => {
                 let api = if operation.service == Service::Sts { Api::Sts } else { Api::Iam };
                 audit::operation(api, operation.name);
+                for name in AUDITED_PARAMETERS {
+                    received.params.get(name).into_iter().for_each(|it| audit::parameter(name, it));
+                }
                 (Some(operation), dispatch::run(&self.shared, operation, &received).await)
             }
             Err(error) => (None, Err(error)),

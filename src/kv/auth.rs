@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::header;
 use ring::digest::{Digest, SHA256, digest};
 
+use crate::audit;
 use crate::auth::{
     Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential,
     session_token,
@@ -69,7 +70,7 @@ fn verify_bearer<C: SigningCredential>(
     })?;
     let credential = find(id).ok_or_else(invalid)?;
     let same = constant_time_eq(&hash(credential.secret_access_key()), &hash(secret));
-    if same { Ok(credential) } else { Err(invalid()) }
+    same.then_some(credential).ok_or_else(invalid).inspect_err(|_| audit::claimed_key(id))
 }
 
 /// Hashes a secret, so that the duration of a comparison reveals nothing about the secret.

@@ -176,6 +176,7 @@ impl KvFrontend {
         let verifiers = (shared.catalog.directory(), &shared.authenticator);
         let Authenticated { credential, payload } =
             authenticate(verifiers, &request_parts, now, caller)?;
+        audit::principal(&credential);
         request::check(route.operation, &request_parts)?;
         let call = || CallContext::new(shared.clock.wall(), caller);
         let bucket = access::authorize(

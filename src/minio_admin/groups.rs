@@ -29,6 +29,7 @@ pub(super) async fn update_members(call: &Call<'_>) -> Result<(), ApiError> {
     let request: UpdateMembers = call.document()?;
     let (name, members) = (request.group.as_str(), request.members.as_deref().unwrap_or_default());
     audit::resource(name);
+    audit::parameter(if request.is_remove { "removed" } else { "added" }, &members.join(","));
     if !matches!(request.group_status.as_str(), "" | "enabled") {
         let message = "update-group-members cannot set a status; use set-group-status";
         return Err(ApiError::invalid(message));

@@ -159,6 +159,7 @@ pub(super) async fn associate(call: &Call<'_>, direction: Direction) -> Result<V
         _ => return Err(ApiError::invalid("the request must name either a user or a group")),
     };
     audit::resource(holder.name);
+    audit::parameter("policies", &request.policies.join(","));
     if request.policies.is_empty() {
         return Err(ApiError::invalid("the request must name at least one policy"));
     }

@@ -9,6 +9,7 @@ use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use tracing::Instrument as _;
 
+use crate::audit;
 use crate::auth::{self, Authenticated, Authenticator, Payload};
 use crate::catalog::{Catalog, CatalogError};
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
@@ -280,6 +281,7 @@ impl S3Frontend {
                     |name| form.field(name),
                     find,
                 )?;
+                audit::principal(&signer);
                 let now = dates::seconds(shared.clock.wall());
                 (
                     Caller::Signed(signer),
@@ -385,6 +387,7 @@ impl S3Frontend {
         let now = dates::seconds(now);
         let Authenticated { credential, payload } =
             self.shared.authenticator.authenticate(request, now, find)?;
+        audit::principal(&credential);
         Ok((Caller::Signed(credential), payload))
     }
 }

@@ -3,9 +3,12 @@
 import base64
 import http.server
 import json
+import os
+import pathlib
 import secrets
 import socket
 import ssl
+import subprocess
 import threading
 import urllib.parse
 
@@ -14,7 +17,7 @@ import pytest
 import urllib3
 from botocore.config import Config
 
-from cluster import REGION, NodeEnded, until
+from cluster import REGION, NodeEnded, clean_environment, until
 from content import MIB, data
 from kv import Kv
 from refusals import presigned, refused, send, sign
@@ -270,7 +273,8 @@ def test_session_names_its_user_and_parent_key(node, bucket, log):
     temporary = (session["AccessKeyId"], session["SecretAccessKey"])
     send(node, "GET", f"/{bucket}/session", {"x-amz-security-token": session["SessionToken"]}, key=temporary)
 
-    assert log.one(api="iam", operation="CreateUser", status=200)["resource"] == arn
+    created = log.one(api="iam", operation="CreateUser", status=200)
+    assert (created["resource"], created["parameters"]) == (arn, {"UserName": "ada"})
     assert log.one(api="iam", operation="CreateUser", error="AccessDenied")["principal"]["arn"] == arn
     assert log.one(api="iam", operation="CreateAccessKey")["issued_access_key_id"] == key[0]
     assert log.one(api="sts", operation="GetSessionToken")["issued_access_key_id"] == temporary[0]
@@ -281,6 +285,23 @@ def test_session_names_its_user_and_parent_key(node, bucket, log):
         key[0],
     )
     assert not [secret for secret in (key[1], temporary[1], session["SessionToken"]) if secret in log.text()]
+
+
+def test_mc_admin_is_logged_without_the_secret_of_the_new_user(node, log, tmp_path):
+    program = pathlib.Path(os.environ["E2E_SDKS"]) / "minio-client/bin/mc"
+    if not program.exists():
+        pytest.skip("MinIO's client is not installed")
+    for arguments in (
+        ["alias", "set", "q", node.endpoint, *node.cluster.key],
+        ["admin", "user", "add", "q", "bob", "new-user-secret"],
+        ["admin", "policy", "attach", "q", "readonly", "--user", "bob"],
+    ):
+        subprocess.run([program, "--config-dir", tmp_path, *arguments], env=clean_environment(), check=True)
+
+    attached = log.one(api="minio-admin", resource="bob", parameters={"policies": "readonly"})
+    assert attached["principal"]["access_key_id"] == node.cluster.key[0]
+    assert log.one(api="minio-admin", path="/minio/admin/v3/add-user")["resource"] == "bob"
+    assert "new-user-secret" not in log.text()
 
 
 def test_no_secret_reaches_the_log(node, s3, bucket, log):
