@@ -177,6 +177,15 @@ install_browser() {
         echo "e2e: npm cannot install axe; its test is skipped"
 }
 
+install_opentofu() {
+    local folder=$E2E_SDKS/opentofu
+    [[ -x "$folder/bin/tofu" ]] && return 0
+    echo "e2e: installing OpenTofu and the AWS provider into $folder"
+    mkdir -p "$E2E_SDKS"
+    "$ROOT/scripts/conda-install.sh" "$folder" opentofu=1 terraform-provider-aws=6 >"$folder.log" 2>&1 ||
+        echo "e2e: OpenTofu cannot be installed (see $folder.log); its test is skipped"
+}
+
 install_helm() {
     [[ -x "$E2E_SDKS/helm/bin/helm" ]] && return 0
     echo "e2e: installing helm into $E2E_SDKS/helm"
@@ -231,6 +240,7 @@ if wanted test_helm.py; then install_helm; fi
 if wanted test_kubernetes_tokens.py; then install_kubernetes; fi
 if wanted test_keycloak.py; then install_keycloak; fi
 if wanted test_ldap.py; then install_openldap; fi
+if wanted test_opentofu.py; then install_opentofu; fi
 if wanted test_vault.py; then install_vault; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
