@@ -19,6 +19,7 @@ use super::encryption::{
     RewrapReport, RewrapRequest,
 };
 use super::error::{AdminError, ErrorKind};
+use super::iam_import::{IamImportReport, IamImportRequest};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::MaintenanceRequest;
@@ -211,6 +212,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Returns an error if this node cannot decrypt the registry.
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support users and roles"))
+    }
+
+    /// Imports users, groups, policies and access keys into one account atomically.
+    async fn import_iam(&self, _request: IamImportRequest) -> Result<IamImportReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this node cannot import identities"))
     }
 
     /// Creates a credential.

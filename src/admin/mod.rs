@@ -15,6 +15,7 @@ mod control;
 mod disks;
 mod encryption;
 mod error;
+mod iam_import;
 mod identity;
 mod layout;
 mod model;
@@ -44,6 +45,10 @@ pub use encryption::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use error::{AdminError, ErrorKind};
+pub use iam_import::{
+    IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
+    ImportedUser, RejectedEntity,
+};
 pub use identity::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, CreateAccessKeyRequest,
     CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,

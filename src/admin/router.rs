@@ -107,6 +107,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::disks::routes())
         .merge(super::object_health::routes())
         .merge(super::secret::routes())
+        .merge(super::iam_import::routes())
         .merge(super::identity::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)

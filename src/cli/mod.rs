@@ -22,6 +22,7 @@ mod encryption;
 mod endpoints;
 mod health;
 mod hints;
+mod iam_import;
 mod identity;
 mod key;
 mod kv;
@@ -174,6 +175,8 @@ enum Command {
     Key(key::KeyCommand),
     #[command(flatten)]
     Identity(identity::IdentityCommand),
+    /// Import the users, groups, policies and service accounts of a MinIO IAM export
+    ImportIam(iam_import::ImportArgs),
     /// Configure encryption at rest and manage encryption keys
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
@@ -270,6 +273,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
         Command::Identity(command) => identity::run(&admin()?, command, output).await,
+        Command::ImportIam(args) => iam_import::run(&admin()?, args, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,

@@ -33,8 +33,10 @@ mod policies;
 mod policy_translation;
 mod users;
 
+pub(crate) use error::ApiError;
 pub(crate) use frontend::{MinioAdminConfig, MinioAdminFrontend};
 pub(crate) use info::{ClusterSummary, ClusterView, NodeSummary};
+pub(crate) use policy_translation::{is_blank_policy, parse_policy};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/minio_admin.rs"]

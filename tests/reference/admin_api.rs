@@ -11,12 +11,12 @@ use syn::{Expr, ExprMethodCall};
 use crate::admin::{
     AdminError, BucketInfo, BucketReport, BucketSummary, BytesReport, ClusterStatus, CommitRequest,
     CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport, EncryptionChange,
-    EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport,
-    InitRequest, KeyCreated, KeyReport, KeyUsageQuery, KeyUsageReport, LocateQuery, Location,
-    LossReport, MaintenanceRequest, ObjectList, ObjectListQuery, PartitionMap, RebuildApproval,
-    RepairReport, RepairRequest, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
-    RingReport, SecretChange, SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport,
-    WorkersReport,
+    EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
+    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyReport, KeyUsageQuery,
+    KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest, ObjectList,
+    ObjectListQuery, PartitionMap, RebuildApproval, RepairReport, RepairRequest, RetireReport,
+    RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange, SecretReport,
+    SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
@@ -323,6 +323,13 @@ fn encryption_operations() -> Vec<Operation> {
 
 fn credential_operations() -> Vec<Operation> {
     vec![
+        op(
+            "post /v1/iam-import",
+            "importIam",
+            "Import users, groups, policies and access keys from MinIO into one account atomically.",
+        )
+        .body::<IamImportRequest>()
+        .returns::<IamImportReport>(),
         op("get /v1/keys", "listKeys", "List all credentials.").returns::<Vec<KeyReport>>(),
         op("post /v1/keys", "createKey", "Create a credential.")
             .body::<CreateKeyRequest>()

@@ -12,11 +12,11 @@ use async_trait::async_trait;
 use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
-    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, InitReport, InitRequest,
-    KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LayoutChange, LocateQuery, Location,
-    OPERATOR_OWNER_ID, PartitionsReport, RepairReport, RepairRequest, Replica, ReplicaContent,
-    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
-    SetKeyRequest, TrafficReport, WorkersReport,
+    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
+    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
+    LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, PartitionsReport, RepairReport,
+    RepairRequest, Replica, ReplicaContent, RetireReport, RetireRequest, RewrapReport,
+    RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
@@ -533,6 +533,10 @@ impl ClusterControl for AdminBackend {
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         self.node.check_secret()?;
         Ok((self.node.directory.clone(), self.node.seams.clock.wall()))
+    }
+
+    async fn import_iam(&self, request: IamImportRequest) -> Result<IamImportReport, AdminError> {
+        super::iam_import::run(self, request).await
     }
 
     async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError> {

@@ -10,6 +10,7 @@ mod encryption;
 pub(super) mod health;
 mod hints;
 mod history;
+mod iam_import;
 pub(super) mod init;
 mod levels;
 mod limits;
