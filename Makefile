@@ -160,6 +160,7 @@ upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4 and
 	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
 		QUORATE_E5F7CB7_BIN=$(CARGO_TARGET_DIR)/former-e5f7cb7/release/quorate \
 		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py test_upgrade_s3.py test_upgrade_scaling.py \
+		test_identities.py::test_a_node_of_an_older_release_never_accepts_a_user \
 		test_packing.py::test_attached_bodies_of_an_older_release_are_packed_and_that_release_rejects_them \
 		test_secret_rotation.py::test_a_node_with_two_secrets_works_with_nodes_of_an_older_release
 

@@ -7,6 +7,7 @@ use crate::replication::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
 use super::error::RegistryError;
+use super::iam::is_account_row;
 use super::named_keys::is_named_key_id;
 use super::records::{Credential, OwnerId};
 use super::replicated_tables::{FullyReplicated, Propagation};
@@ -176,7 +177,10 @@ impl Registry {
     /// Returns [`RegistryError::NoSuchCredential`] if the credential does not exist, and
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
-        if is_named_key_id(access_key_id) {
+        // An account whose row was encrypted with a lost secret could otherwise never have users again.
+        let is_lost_account =
+            is_account_row(access_key_id) && self.cache.entry(access_key_id).is_none();
+        if is_named_key_id(access_key_id) && !is_lost_account {
             return Err(RegistryError::NoSuchCredential);
         }
         self.delete_credential_row(access_key_id).await?;

@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod identities;
 mod ranges;
 mod request_costs;
 mod small_bodies;

@@ -16,7 +16,7 @@ const OPEN_SESSIONS_MAX: usize = 2_048;
 
 #[derive(Default)]
 struct Accounts {
-    /// The version of each account's row, and the account unless the row is deleted or unreadable.
+    /// The version of each account's row, and the account unless the row is unreadable.
     by_owner: BTreeMap<OwnerId, (Version, Option<Arc<Account>>)>,
     /// The accounts that have each access key ID. Two accounts that create the same ID at the same
     /// time can both succeed, because their rows are changed independently.
@@ -56,7 +56,7 @@ impl IdentityIndex {
         drop(guard);
     }
 
-    /// Returns `None` if the account has no row, and `Some(None)` if its row is deleted or unreadable.
+    /// Returns `None` if the account has no row, and `Some(None)` if its row is unreadable.
     pub(super) fn get(&self, owner: &OwnerId) -> Option<Option<Arc<Account>>> {
         self.accounts.read().by_owner.get(owner).map(|(_, account)| account.clone())
     }

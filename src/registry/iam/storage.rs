@@ -8,7 +8,8 @@
 //! - *Two nodes change an account at the same time.* One compare-and-swap fails, and that node repeats
 //!   its change on the new value.
 //! - *The row cannot be decrypted, or a later release wrote it.* The keys and sessions of the account's
-//!   identities are rejected, and the row is never overwritten.
+//!   identities are rejected, and the row is never overwritten. An operator can delete a row that cannot
+//!   be decrypted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +79,14 @@ pub(super) fn decode(text: &str) -> Result<Account, String> {
 }
 
 impl RegistryCache {
-    fn open_account(&self, row: &CredentialRow) -> Result<Account, RegistryError> {
+    fn open_account(
+        &self,
+        owner: &OwnerId,
+        row: Option<&CredentialRow>,
+    ) -> Result<Account, RegistryError> {
+        let Some(row) = row.filter(|row| !row.deleted) else {
+            return Ok(Account::new(owner.clone()));
+        };
         let text = self.secrets().open(&row.access_key_id, &row.sealed_secret);
         text.map_err(|error| error.to_string()).and_then(|text| decode(&text)).map_err(|cause| {
             let reason = format!("cannot read the identities in {}: {cause}", row.access_key_id);
@@ -89,13 +97,11 @@ impl RegistryCache {
     /// Updates the decoded accounts if `row` stores one.
     pub(in crate::registry) fn apply_account(&self, row: &CredentialRow) {
         let Some(owner) = row.access_key_id.strip_prefix(ROW_PREFIX) else { return };
-        let account = (!row.deleted).then(|| self.open_account(row)).transpose();
-        let account = account.unwrap_or_else(|error| {
+        let owner = OwnerId(owner.to_owned());
+        let account = self.open_account(&owner, Some(row)).inspect_err(|error| {
             tracing::error!(%error, "the users and roles of an account cannot authenticate");
-            None
         });
-        let (owner, version) = (OwnerId(owner.to_owned()), row.version.clone());
-        self.identities().apply(owner, version, account.map(Arc::new));
+        self.identities().apply(owner, row.version.clone(), account.ok().map(Arc::new));
     }
 }
 
@@ -185,10 +191,7 @@ impl Registry {
         change: &mut impl FnMut(&mut AccountEdit<'_>) -> Result<T, IamError>,
     ) -> Result<(CredentialRow, T), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
-        let mut account = match existing {
-            Some(row) => self.cache.open_account(row)?,
-            None => Account::new(owner.clone()),
-        };
+        let mut account = self.cache.open_account(owner, existing)?;
         account.revision += 1;
         let is_key_taken = |id: &str| {
             self.credential(id).is_some()
