@@ -244,7 +244,7 @@ if wanted test_opentofu.py; then install_opentofu; fi
 if wanted test_vault.py; then install_vault; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
-if wanted test_tables.py test_libraries.py test_balanced.py; then install_tables; fi
+if wanted test_tables.py test_vended_credentials.py test_libraries.py test_balanced.py; then install_tables; fi
 # Folders of a caller's own Python must not shadow the ones that were installed here.
 unset PYTHONPATH PYTHONHOME
 export PATH="$VENV/bin:$PATH"

@@ -1,16 +1,12 @@
 """The identity model: key-value actions, bucket policies that name users, size limits and upgrades."""
 
-import json
-import os
-import pathlib
 import secrets
-import subprocess
 from collections.abc import Callable
 
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import Cluster, clean_environment, until
+from cluster import Cluster, until
 from iam_accounts import Account, allow, client, deny, policy, session_key
 from kv import Kv
 from refusals import refused
@@ -18,7 +14,6 @@ from test_secret_rotation import await_members, restart
 from test_upgrade import upgrade
 from test_upgrade_e5f7cb7 import OLD_BINARY, needs_old_binary
 
-TABLES_PYTHON = pathlib.Path(os.environ.get("E2E_TABLES", "/nowhere")) / "bin/python"
 NewCluster = Callable[..., Cluster]
 
 
@@ -166,42 +161,3 @@ def test_a_node_of_an_older_release_never_accepts_a_user(new_cluster: NewCluster
     with refused("InvalidAccessKeyId"):
         third.s3((created["AccessKeyId"], created["SecretAccessKey"])).list_buckets()
     third.s3().list_buckets()
-
-
-ICEBERG_WRITER = """
-import json, sys, pyarrow
-from pyiceberg.catalog.sql import SqlCatalog
-catalog = SqlCatalog("tests", **json.loads(sys.argv[1]))
-catalog.create_namespace("db")
-rows = pyarrow.table({"row": ["a", "b"]})
-catalog.create_table("db.orders", rows.schema, location=sys.argv[2] + "/orders").append(rows)
-print(catalog.load_table("db.orders").scan().to_arrow()["row"].to_pylist())
-try:
-    catalog.create_table("db.salaries", rows.schema, location=sys.argv[2] + "/salaries")
-except OSError as error:
-    print(error)
-"""
-
-
-@pytest.mark.lengthy
-def test_pyiceberg_writes_one_table_with_credentials_for_its_prefix(account: Account, tmp_path: pathlib.Path) -> None:
-    if not TABLES_PYTHON.exists():
-        pytest.skip("pyiceberg is not installed")
-    bucket = account.bucket()
-    arn = f"arn:aws:s3:::{bucket}"
-    listing = {**allow("s3:ListBucket", arn), "Condition": {"StringLike": {"s3:prefix": "orders/*"}}}
-    key = account.narrow(account.key, allow("s3:*", f"{arn}/orders/*"), listing)
-    settings = {
-        "uri": f"sqlite:///{tmp_path}/catalog.db",
-        "s3.endpoint": account.node.endpoint,
-        "s3.region": "us-east-1",
-        **dict(zip(("s3.access-key-id", "s3.secret-access-key", "s3.session-token"), key, strict=True)),
-    }
-
-    command = [str(TABLES_PYTHON), "-c", ICEBERG_WRITER, json.dumps(settings), f"s3://{bucket}"]
-    environment = clean_environment(AWS_EC2_METADATA_DISABLED="true")
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
-
-    assert result.stdout.startswith("['a', 'b']\n") and "denied" in result.stdout.lower(), result
-    listed = account.s3.list_objects_v2(Bucket=bucket, Delimiter="/")["CommonPrefixes"]
-    assert listed == [{"Prefix": "orders/"}]
