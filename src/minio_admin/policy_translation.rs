@@ -1,17 +1,20 @@
-//! The translation of MinIO's `admin:` actions into the IAM actions that the cluster authorizes.
+//! The translation of a policy that was written for MinIO into one with the same effect here.
 //!
 //! A policy is translated once, before it is stored, so it has the same effect in every API. A
-//! policy without `admin:` actions is stored unchanged.
+//! policy that needs no translation is stored unchanged.
 //!
 //! # Invariants
 //! 1. A Deny of an `admin:` action denies the corresponding IAM actions, and an Allow permits them.
 //! 2. An `admin:` action without a corresponding IAM action permits nothing.
+//! 3. As in MinIO, the resource `BUCKET/*` also covers the bucket itself, and a Deny of reads or
+//!    deletions also covers requests for a specific version.
+//! 4. Translating a translated policy does not change it.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use crate::registry::settings::policy::IdentityPolicy;
+use crate::registry::settings::policy::{IdentityPolicy, S3_ARN_PREFIX};
 
 use super::error::{ApiError, Code};
 
@@ -93,6 +96,10 @@ fn translate(text: &str) -> Result<Option<String>, ApiError> {
             other => statements.push(other.clone()),
         }
     }
+    for statement in statements.iter_mut().filter_map(Value::as_object_mut) {
+        cover_buckets(statement);
+        deny_versions(statement);
+    }
     if statements == original {
         return Ok(None);
     }
@@ -143,6 +150,55 @@ fn translate_statement(statement: &Map<String, Value>) -> Result<Vec<Value>, Api
     Ok(statements)
 }
 
+/// Adds `BUCKET` to a statement that lists `BUCKET/*` and may name an action on a bucket.
+fn cover_buckets(statement: &mut Map<String, Value>) {
+    let may_act_on_bucket = |action: &str| {
+        let action = action.to_ascii_lowercase();
+        ["*", "bucket", "configuration"].into_iter().any(|word| action.contains(word))
+    };
+    let actions = list(statement.get("Action"));
+    let names_bucket_action = actions.iter().filter_map(Value::as_str).any(may_act_on_bucket);
+    if !names_bucket_action && !statement.contains_key("NotAction") {
+        return;
+    }
+    for element in ["Resource", "NotResource"] {
+        extend(statement, element, |resource| {
+            let arn = resource.strip_suffix("/*")?;
+            let name = arn.strip_prefix(S3_ARN_PREFIX)?;
+            // A wildcard inside the name could match the key of an object in another bucket.
+            let is_bucket =
+                !name.is_empty() && !name.trim_end_matches('*').contains(['/', '*', '?']);
+            is_bucket.then(|| arn.to_owned())
+        });
+    }
+}
+
+/// Adds the actions on versions to a Deny of reads or deletions.
+fn deny_versions(statement: &mut Map<String, Value>) {
+    if statement.get("Effect").is_some_and(|effect| effect == "Deny") {
+        extend(statement, "Action", |action| {
+            let mut actions = ["s3:DeleteObject", "s3:GetObject"].into_iter();
+            actions.find(|it| it.eq_ignore_ascii_case(action)).map(|it| format!("{it}Version"))
+        });
+    }
+}
+
+/// Adds to an element the items that its items imply, unless the element lists them already.
+fn extend(
+    statement: &mut Map<String, Value>,
+    element: &str,
+    implied: impl Fn(&str) -> Option<String>,
+) {
+    let mut items = list(statement.get(element));
+    let listed: BTreeSet<&str> = items.iter().filter_map(Value::as_str).collect();
+    let implied = listed.iter().copied().filter_map(implied);
+    let added: BTreeSet<String> = implied.filter(|it| !listed.contains(it.as_str())).collect();
+    if !added.is_empty() {
+        items.extend(added.into_iter().map(Value::String));
+        statement.insert(element.to_owned(), Value::Array(items));
+    }
+}
+
 /// Returns the items of an element that is either an array or a single value.
 fn list(element: Option<&Value>) -> Vec<Value> {
     match element {
@@ -181,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_without_admin_actions_keeps_its_text() {
+    fn a_policy_that_needs_no_translation_keeps_its_text() {
         let text = "{ \"Version\": \"2012-10-17\",\n  \"Statement\": { \"Effect\": \"Allow\", \
                     \"Action\": \"s3:*\", \"Resource\": \"arn:aws:s3:::admin:*\" } }";
 
@@ -193,7 +249,7 @@ mod tests {
         let condition = json!({ "IpAddress": { "aws:SourceIp": "10.0.0.0/8" } });
         let statements = json!([
             { "Effect": "Allow", "Action": ["admin:Delete*", "admin:Heal"], "Condition": condition },
-            { "Sid": "A", "Effect": "Deny", "Action": ["s3:GetObject", "admin:createserviceaccount"],
+            { "Sid": "A", "Effect": "Deny", "Action": ["s3:PutObject", "admin:createserviceaccount"],
               "Resource": "arn:aws:s3:::a/*" },
             { "Effect": "Deny", "Action": "admin:ServerTrace" },
         ]);
@@ -201,12 +257,35 @@ mod tests {
         let expected = json!([
             { "Effect": "Allow", "Action": ["iam:DeletePolicy", "iam:DeleteUser"], "Resource": "*",
               "Condition": condition },
-            { "Sid": "A", "Effect": "Deny", "Action": ["s3:GetObject"],
+            { "Sid": "A", "Effect": "Deny", "Action": ["s3:PutObject"],
               "Resource": "arn:aws:s3:::a/*" },
             { "Effect": "Deny", "Action": ["iam:CreateAccessKey"], "Resource": "*" },
         ]);
         assert_eq!(translated(&statements), expected);
         assert_eq!(translated(&expected), expected);
+    }
+
+    #[test]
+    fn a_resource_with_all_objects_of_a_bucket_covers_the_bucket() {
+        let arns = |names: &[&str]| -> Value {
+            names.iter().map(|name| format!("arn:aws:s3:::{name}")).collect()
+        };
+        let given = ["a/*", "b", "b/*", "c/d/*", "e*f/*", "g-*/*"];
+        let resources = |action: &str| {
+            let statement =
+                json!({ "Effect": "Allow", "Action": action, "Resource": arns(&given) });
+            translated(&json!([statement]))[0]["Resource"].take()
+        };
+
+        assert_eq!(resources("s3:ListBucket"), arns(&[&given[..], &["a", "g-*"]].concat()));
+        assert_eq!(resources("s3:GetObject"), arns(&given));
+    }
+
+    #[test]
+    fn a_deny_of_reads_covers_versions() {
+        let deny = json!({ "Effect": "Deny", "Action": "s3:GetObject", "Resource": "*" });
+
+        assert_eq!(translated(&deny)[0]["Action"], json!(["s3:GetObject", "s3:GetObjectVersion"]));
     }
 
     #[test]
