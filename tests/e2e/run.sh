@@ -129,6 +129,15 @@ install_minio_client() {
         echo "e2e: it cannot be installed (see $folder.log); its tests are skipped"
 }
 
+install_minio_server() {
+    local folder=$E2E_SDKS/minio-server
+    [[ -x "$folder/bin/minio" ]] && return 0
+    echo "e2e: installing MinIO's server into $folder"
+    mkdir -p "$E2E_SDKS"
+    "$ROOT/scripts/conda-install.sh" "$folder" minio-server=2025 >"$folder.log" 2>&1 ||
+        echo "e2e: MinIO's server cannot be installed (see $folder.log); its test is skipped"
+}
+
 install_vault() {
     local folder=$E2E_SDKS/vault
     [[ -x "$folder/bin/vault" ]] && return 0
@@ -235,6 +244,8 @@ install_go
 if wanted test_backups.py; then install_backups; fi
 if wanted test_console.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_audit_log.py test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
+if wanted test_minio_admin.py test_minio_import.py; then install_minio_client; fi
+if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
 if wanted test_helm.py; then install_helm; fi
 if wanted test_kubernetes_tokens.py; then install_kubernetes; fi

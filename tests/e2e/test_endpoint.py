@@ -63,5 +63,5 @@ def test_who_asks_for_no_object_is_told_what_there_is(cluster):
     status, headers, page = ask("/", accept="text/html,*/*;q=0.8")
     assert status == 200 and "default-src 'none'" in headers["content-security-policy"]
     assert f"AWS_ENDPOINT_URL=http://127.0.0.1:{node.s3_port}\n".encode() in page
-    status, _, body = ask("/minio/admin/v3/info")
-    assert status == 501 and b"quorate key create" in body
+    status, _, body = ask("/minio/admin/v3/heal")
+    assert status == 501 and b"quorate status" in body
