@@ -32,8 +32,8 @@ class Shell:
             HOME=str(directory),
             MC_CONFIG_DIR=str(directory),
             MC_UPDATE="off",
-            MC_NO_COLOR="on",
-            MC_DISABLE_PAGER="on",
+            MC_NO_COLOR="true",
+            MC_DISABLE_PAGER="true",
             MC_HOST_store=f"http://{':'.join(key)}@127.0.0.1:{port}",
         )
         self.environment["PATH"] = f"{MC.parent}:{os.environ['PATH']}"
