@@ -136,7 +136,7 @@ mc admin policy attach store readwrite --user dan
 mc admin user disable store dan
 mc admin group add store readers eve
 mc admin policy attach store readonly --group readers
-mc admin group add store former eve
+mc admin group add store former gus
 mc admin policy attach store readwrite --group former
 mc admin group disable store former
 mc admin policy attach store consoleAdmin --user fay
@@ -163,15 +163,16 @@ def permitted_requests(server, root_key):
                 "list": ("list_objects_v2", {"Bucket": bucket}),
                 "list home": ("list_objects_v2", {"Bucket": bucket, "Prefix": "ann/"}),
                 "get": ("get_object", target),
-                "put home": ("put_object", target),
-                "put": ("put_object", {**target, "Key": "other"}),
+                "put home": ("put_object", {**target, "Body": b"2"}),
+                "put": ("put_object", {**target, "Key": "other", "Body": b"2"}),
                 "delete": ("delete_object", target),
             }
             if name == "cat":
                 requests["get version"] = ("get_object", {**target, "VersionId": version})
                 requests["delete version"] = ("delete_object", {**target, "VersionId": version})
-            s3 = client(server, "s3", (name, f"{name}-secret"))
             for label, (operation, arguments) in requests.items():
+                # Each request gets a new connection, because MinIO closes the connection after some denials.
+                s3 = client(server, "s3", (name, f"{name}-secret"))
                 try:
                     getattr(s3, operation)(**arguments)
                     permitted.add((name, bucket, label))
