@@ -135,7 +135,11 @@ fn identity_and_trust_policies() {
     Target::text("identity policies", seeds.map(str::to_owned), words).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         let query = PolicyQuery {
-            requester: Requester::Role { owner: "a1", name: "r", session: "s" },
+            requester: Requester::Role {
+                root: CallerIdentity { owner: "a1", name: "ann", access_key_id: "QKA" },
+                name: "r",
+                session: "s",
+            },
             action: "s3:GetObject",
             resource: Some("arn:aws:s3:::bucket/x/y"),
             facts: &AllKeysContext,

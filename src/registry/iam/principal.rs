@@ -251,17 +251,31 @@ impl Principal {
     /// Returns the principal in the form that bucket policies and trust policies are matched against.
     #[must_use]
     pub fn requester(&self) -> Requester<'_> {
-        let (owner, name) = (self.root.owner.0.as_str(), self.name());
+        let Credential { access_key_id, owner, name, .. } = &*self.root;
+        let (root, name) = (CallerIdentity { owner: &owner.0, name, access_key_id }, self.name());
         match self.subject {
-            Subject::Root => {
-                let access_key_id = &self.root.access_key_id;
-                Requester::Root(CallerIdentity { owner, name, access_key_id })
-            }
-            Subject::User(_) => Requester::User { owner, name },
+            Subject::Root => Requester::Root(root),
+            Subject::User(_) => Requester::User { root, name },
             Subject::Role(_) => {
-                Requester::Role { owner, name, session: self.session_name().unwrap_or_default() }
+                Requester::Role { root, name, session: self.session_name().unwrap_or_default() }
             }
-            Subject::External => Requester::External { owner },
+            Subject::External => Requester::External { root },
+        }
+    }
+
+    /// Works like [`Principal::condition_values`] for the bucket policy of another account. Such a policy
+    /// may treat the caller's account as one party. An account chooses the names of its users, so it
+    /// must not gain access or escape a deny by creating one.
+    #[must_use]
+    pub fn foreign_condition_values(&self, key: &ConditionKey) -> Vec<String> {
+        let of_root = || Self::from(Arc::clone(&self.root)).condition_values(key);
+        match key {
+            _ if self.kind() == PrincipalKind::Root => self.condition_values(key),
+            ConditionKey::UserName => of_root(),
+            ConditionKey::UserId | ConditionKey::PrincipalArn => {
+                of_root().into_iter().take(1).chain(self.condition_values(key)).collect()
+            }
+            _ => self.condition_values(key),
         }
     }
 

@@ -49,6 +49,7 @@ pub(super) fn check(
         attributes,
         caller,
         bucket_owner: &principal.account().0,
+        author: principal.account(),
         object_view: ObjectView::Irrelevant,
         version: None,
         etag: None,

@@ -8,6 +8,7 @@ use http::header;
 use crate::catalog::{ObjectLock, VersionId};
 use crate::env::UnixMillis;
 use crate::http::Caller as Peer;
+use crate::registry::OwnerId;
 use crate::registry::settings::Tags;
 use crate::registry::settings::lifecycle::DAY;
 use crate::registry::settings::policy::{AccountNumber, ConditionContext, ConditionKey};
@@ -74,6 +75,8 @@ pub(super) struct ConditionKeyValues<'a> {
     pub(super) caller: &'a Caller,
     /// The owner ID of the bucket.
     pub(super) bucket_owner: &'a str,
+    /// The account that wrote the policy.
+    pub(super) author: &'a OwnerId,
     pub(super) object_view: ObjectView<'a>,
     /// The requested object version.
     pub(super) version: Option<VersionId>,
@@ -178,9 +181,11 @@ impl ConditionContext for ConditionKeyValues<'_> {
             | ConditionKey::PrincipalAccount
             | ConditionKey::PrincipalArn
             | ConditionKey::PrincipalType
-            | ConditionKey::Named(_) => {
-                Some(principal.map(|it| it.condition_values(condition_key)).unwrap_or_default())
-            }
+            | ConditionKey::Named(_) => Some(match principal {
+                Some(it) if self.author == it.account() => it.condition_values(condition_key),
+                Some(it) => it.foreign_condition_values(condition_key),
+                None => Vec::new(),
+            }),
             ConditionKey::IsAwsService => one("false".to_owned()),
             ConditionKey::ResourceAccount => Some(vec![
                 self.bucket_owner.to_owned(),

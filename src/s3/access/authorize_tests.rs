@@ -670,3 +670,20 @@ fn a_user_needs_permission_to_share_a_new_object() {
     assert!(!may_write("public-read", r#""Action": "s3:PutObject""#));
     assert!(may_write("public-read", r#""Action": "s3:PutObject*""#));
 }
+
+#[test]
+fn another_account_cannot_choose_its_name_or_its_id_by_creating_a_user() {
+    let may_read = |owner: &str, operator: &str, key: &str, value: &str| {
+        let settings = with_policy(&format!(
+            r#"{{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "*",
+            "Condition": {{"{operator}": {{"{key}": "{value}"}}}}}}"#
+        ));
+        let policies: &[&str] = if owner == OWNER { &[] } else { &[r#""Action": "s3:*""#] };
+        evaluate(&user(owner, policies), &settings).contains(&Action::GetObject)
+    };
+
+    assert!(may_read(OWNER, "StringEquals", "aws:username", "ann"));
+    assert!(!may_read("other", "StringEquals", "aws:username", "ann"));
+    assert!(may_read("other", "StringEquals", "aws:username", "name-of-other"));
+    assert!(!may_read("other", "StringNotEquals", "aws:userid", "other"));
+}

@@ -77,7 +77,7 @@ impl AccessContext {
         let Some(principal) = self.caller.limited() else {
             return self.allows_account(action, object);
         };
-        match self.evaluate(action, object, |query| principal.decide(query)) {
+        match self.own_decision(principal, action, object) {
             PolicyDecision::Denied => false,
             // Only a root key may manage a bucket policy that denies it.
             PolicyDecision::Allowed
@@ -100,8 +100,7 @@ impl AccessContext {
     pub(super) fn is_denied(&self, action: Action, object: ObjectState<'_>) -> bool {
         self.policy_decision(action, object) == ResourceDecision::Denied
             || self.caller.limited().is_some_and(|principal| {
-                self.evaluate(action, object, |query| principal.decide(query))
-                    == PolicyDecision::Denied
+                self.own_decision(principal, action, object) == PolicyDecision::Denied
             })
     }
 
@@ -140,12 +139,22 @@ impl AccessContext {
 
     fn policy_decision(&self, action: Action, object: ObjectState<'_>) -> ResourceDecision {
         let Some(policy) = &self.bucket.settings.policy else { return ResourceDecision::Silent };
-        self.evaluate(action, object, |query| policy.evaluate(query))
+        self.evaluate(&self.bucket.owner, action, object, |query| policy.evaluate(query))
     }
 
-    /// Describes the request to the policies that `decide` evaluates.
+    fn own_decision(
+        &self,
+        principal: &Principal,
+        action: Action,
+        object: ObjectState<'_>,
+    ) -> PolicyDecision {
+        self.evaluate(principal.account(), action, object, |query| principal.decide(query))
+    }
+
+    /// Describes the request to the policies that `decide` evaluates, which belong to `author`.
     fn evaluate<T>(
         &self,
+        author: &OwnerId,
         action: Action,
         object: ObjectState<'_>,
         decide: impl FnOnce(&PolicyQuery<'_>) -> T,
@@ -185,6 +194,7 @@ impl AccessContext {
             attributes: &self.attributes,
             caller: &self.caller,
             bucket_owner: &self.bucket.owner.0,
+            author,
             object_view,
             version: self.version,
             etag: self.etag.as_deref(),
@@ -263,8 +273,7 @@ impl AccessContext {
             return Ok(());
         }
         let is_allowed = |principal: &Principal| {
-            self.evaluate(action, object, |query| principal.decide(query))
-                == PolicyDecision::Allowed
+            self.own_decision(principal, action, object) == PolicyDecision::Allowed
                 || self.allows(action, object)
         };
         let may_share = !shares_access(request) || self.caller.limited().is_none_or(is_allowed);

@@ -1,13 +1,15 @@
 //! Tests of identity policies, trust policies, and the principals that name users and roles.
 
 use super::{
-    AccountNumber, EvaluationStage, IdentityPolicy, Policy, PolicyDecision, PolicyQuery, Requester,
-    ResourceDecision, TrustPolicy,
+    AccountNumber, CallerIdentity, EvaluationStage, IdentityPolicy, Policy, PolicyDecision,
+    PolicyQuery, Requester, ResourceDecision, TrustPolicy,
 };
 use crate::env::UnixMillis;
 use crate::registry::iam::CallContext;
 
-const ANN: Requester<'_> = Requester::User { owner: "a1", name: "ann" };
+const ROOT: CallerIdentity<'_> =
+    CallerIdentity { owner: "a1", name: "team", access_key_id: "QKTEAM" };
+const ANN: Requester<'_> = Requester::User { root: ROOT, name: "ann" };
 
 fn document(statement: &str) -> String {
     let statement = statement.replace("NUMBER", &AccountNumber::of("a1").to_string());
@@ -62,8 +64,8 @@ fn variable_is_text_and_not_a_pattern() {
 #[test]
 fn bucket_policy_distinguishes_a_caller_from_its_account() {
     use ResourceDecision::{AllowedForAccount, AllowedForCaller, Silent};
-    let worker = Requester::Role { owner: "a1", name: "worker", session: "job" };
-    let stranger = Requester::User { owner: "b2", name: "ann" };
+    let worker = Requester::Role { root: ROOT, name: "worker", session: "job" };
+    let stranger = Requester::User { root: CallerIdentity { owner: "b2", ..ROOT }, name: "ann" };
     for (principal, expected) in [
         ("*", [AllowedForCaller; 3]),
         ("a1", [AllowedForAccount, AllowedForAccount, Silent]),
@@ -119,4 +121,31 @@ fn trust_in_everyone_does_not_include_web_identities() {
     let query = query(Requester::Federated("any"), "sts:AssumeRoleWithWebIdentity", &call);
 
     assert_eq!(policy.evaluate(&query), ResourceDecision::Silent);
+}
+
+fn is_denied(principal: &str, requester: Requester<'_>) -> bool {
+    let statement = format!(r#""Effect": "Deny", {principal}, "Action": "s3:*", "Resource": "*""#);
+    let policy = Policy::parse(&document(&statement), "photos").unwrap();
+    policy.evaluate(&query(requester, "s3:GetObject", &call())) == ResourceDecision::Denied
+}
+
+#[test]
+fn deny_for_a_credential_covers_the_users_of_its_account() {
+    for name in ["arn:aws:iam::a1:user/team", "a1", "QKTEAM", "team"] {
+        assert!(is_denied(&format!(r#""Principal": {{"AWS": "{name}"}}"#), ANN), "{name}");
+    }
+}
+
+#[test]
+fn account_in_not_principal_exempts_only_its_root_keys() {
+    let except =
+        r#""NotPrincipal": {"AWS": ["arn:aws:iam::NUMBER:user/ann", "arn:aws:iam::NUMBER:root"]}"#;
+    let callers = [Requester::Root(ROOT), ANN, Requester::User { root: ROOT, name: "bob" }];
+
+    assert_eq!(callers.map(|caller| is_denied(except, caller)), [false, false, true]);
+}
+
+#[test]
+fn deny_for_everyone_includes_web_identities() {
+    assert!(is_denied(r#""Principal": "*""#, Requester::Federated("any")));
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::json::Json;
 use super::statement::PolicyKind;
-use super::{AccountNumber, MalformedPolicy, Requester};
+use super::{AccountNumber, CallerIdentity, MalformedPolicy, Requester};
 
 /// ARN prefix of an account.
 const IAM_ARN_PREFIX: &str = "arn:aws:iam::";
@@ -51,6 +51,12 @@ impl Principal {
     pub(super) fn matches(&self, requester: Requester<'_>) -> bool {
         match self {
             Self::Owner(id) => requester.is_of_account(id),
+            // This form named a whole account before accounts had users, and a deny must still do so.
+            Self::User(id, name)
+                if requester.root().is_some_and(|root| root.owner == id && root.name == name) =>
+            {
+                true
+            }
             _ => self.names(requester),
         }
     }
@@ -86,18 +92,14 @@ impl Principal {
     /// identify callers by something other than a full owner ID. The denials in those policies must
     /// still apply.
     pub(super) fn may_match(&self, requester: Requester<'_>) -> bool {
-        let is_short = |id: &str| {
-            id.len() >= SHORT_ID_LEN && requester.owner().is_some_and(|owner| owner.starts_with(id))
+        let may_be = |root: CallerIdentity<'_>, id: &str| {
+            root.access_key_id == id || (id.len() >= SHORT_ID_LEN && root.owner.starts_with(id))
         };
         self.matches(requester)
-            || match (self, requester) {
-                (Self::Owner(id), Requester::Root(root)) => {
-                    is_short(id) || root.access_key_id == id || root.name == id
-                }
-                (Self::Owner(id), _) => is_short(id),
-                (Self::User(id, name), Requester::Root(root)) => {
-                    (is_short(id) || root.access_key_id == id) && root.name == name
-                }
+            || match (self, requester.root()) {
+                (Self::Anyone, _) => true,
+                (Self::Owner(id), Some(root)) => may_be(root, id) || root.name == id,
+                (Self::User(id, name), Some(root)) => may_be(root, id) && root.name == name,
                 _ => false,
             }
     }

@@ -46,15 +46,15 @@ pub enum Requester<'a> {
     Root(CallerIdentity<'a>),
     /// A key of a user, or a session of such a key.
     User {
-        /// The owner ID of the account.
-        owner: &'a str,
+        /// The root key of the account.
+        root: CallerIdentity<'a>,
         /// The name of the user, without its path.
         name: &'a str,
     },
     /// A session of a role.
     Role {
-        /// The owner ID of the account.
-        owner: &'a str,
+        /// The root key of the account.
+        root: CallerIdentity<'a>,
         /// The name of the role, without its path.
         name: &'a str,
         /// The name of the session.
@@ -62,8 +62,8 @@ pub enum Requester<'a> {
     },
     /// A session of a person whom an identity provider has authenticated. It has no role.
     External {
-        /// The owner ID of the account.
-        owner: &'a str,
+        /// The root key of the account.
+        root: CallerIdentity<'a>,
     },
     /// The holder of a token from the OIDC provider with this ARN, who asks to assume a role.
     Federated(&'a str),
@@ -72,21 +72,21 @@ pub enum Requester<'a> {
 }
 
 impl<'a> Requester<'a> {
-    /// Returns the owner ID of the requester's account, if it has one.
+    /// Returns the root key of the requester's account, if it has an account.
     #[must_use]
-    pub const fn owner(self) -> Option<&'a str> {
+    pub const fn root(self) -> Option<CallerIdentity<'a>> {
         match self {
-            Self::Root(CallerIdentity { owner, .. })
-            | Self::User { owner, .. }
-            | Self::Role { owner, .. }
-            | Self::External { owner } => Some(owner),
+            Self::Root(root)
+            | Self::User { root, .. }
+            | Self::Role { root, .. }
+            | Self::External { root } => Some(root),
             Self::Anonymous | Self::Federated(_) | Self::Service(_) => None,
         }
     }
 
     /// Returns whether `id` is the owner ID or the number of the requester's account.
     pub(super) fn is_of_account(self, id: &str) -> bool {
-        self.owner().is_some_and(|owner| {
+        self.root().is_some_and(|CallerIdentity { owner, .. }| {
             owner == id || AccountNumber::parse(id).is_some_and(|it| it == AccountNumber::of(owner))
         })
     }

@@ -216,10 +216,11 @@ impl Statement {
                 (EvaluationStage::Early, Effect::Deny)
                 | (EvaluationStage::Final, Effect::Allow) => IfUnknown::Fails,
             };
-        let denies = self.effect == Effect::Deny && !self.principals.is_inverted;
-        let matches_caller = |principal: &Principal| match denies {
-            true => principal.may_match(request.requester),
-            false => principal.matches(request.requester),
+        let matches_caller = |principal: &Principal| match self.effect {
+            // An account in `NotPrincipal` exempts its root keys, but not its users and roles.
+            _ if self.principals.is_inverted => principal.names(request.requester),
+            Effect::Deny => principal.may_match(request.requester),
+            Effect::Allow => principal.matches(request.requester),
         };
         self.principals.matches(matches_caller)
             && self.actions.matches(|pattern| pattern.matches_text(request.action, request.facts))
