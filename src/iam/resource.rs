@@ -80,6 +80,12 @@ impl Resource {
         if let Some(entity) = name.strip_prefix("Create").filter(|_| !request_tags.is_empty()) {
             require(&format!("Tag{entity}"), &arn)?;
         }
+        // Sessions from identity providers look up their policies by name. A new policy that hides a
+        // built-in one therefore changes their rights, as a new version does.
+        let is_in_use = |name: &str| account.policy_by_name(name).is_ok_and(|it| it.is_builtin);
+        if name == "CreatePolicy" && call.params.get("PolicyName").is_some_and(is_in_use) {
+            require("CreatePolicyVersion", &arn)?;
+        }
         match self {
             Self::Renamed(kind) => require(name, &renamed_arn(account, call, kind)?),
             _ => Ok(()),

@@ -113,7 +113,7 @@ pub(super) fn list(call: &Call<'_>) -> Result<Value, ApiError> {
 pub(super) async fn set_status(call: &Call<'_>) -> Result<(), ApiError> {
     let (name, status) = (call.subject("group")?, Status::parse(call.parameter("status")?)?);
     call.change(|edit| {
-        call.target(edit, Group, name).require("UpdateGroup")?;
+        call.target(edit, Group, name).require("SetGroupStatus")?;
         changes::set_status(edit, Group, name, status)
     })
     .await

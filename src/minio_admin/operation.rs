@@ -94,13 +94,13 @@ operations! {
     PUT "add-user" AddUser ["accessKey"] Request ["CreateUser"];
     GET "list-users" ListUsers [] Response ["ListUsers"];
     GET "user-info" UserInfo ["accessKey"] Neither ["GetUser"];
-    PUT "set-user-status" SetUserStatus ["accessKey", "status"] Neither ["UpdateUser"];
+    PUT "set-user-status" SetUserStatus ["accessKey", "status"] Neither ["SetUserStatus"];
     DELETE "remove-user" RemoveUser ["accessKey"] Neither ["DeleteUser"];
     PUT "update-group-members" UpdateGroupMembers [] Neither
         ["AddUserToGroup", "CreateGroup", "DeleteGroup", "RemoveUserFromGroup"];
     GET "group" GroupInfo ["group"] Neither ["GetGroup"];
     GET "groups" ListGroups [] Neither ["ListGroups"];
-    PUT "set-group-status" SetGroupStatus ["group", "status"] Neither ["UpdateGroup"];
+    PUT "set-group-status" SetGroupStatus ["group", "status"] Neither ["SetGroupStatus"];
     PUT "add-canned-policy" AddPolicy ["name"] Neither ["CreatePolicy", "CreatePolicyVersion"];
     GET "info-canned-policy" PolicyInfo ["name", "v"] Neither ["GetPolicy"];
     GET "list-canned-policies" ListPolicies [] Neither ["ListPolicies"];

@@ -29,7 +29,7 @@ pub(super) async fn add(call: &Call<'_>) -> Result<(), ApiError> {
         // Setting a secret gives the caller the user's rights, exactly as creating a key does.
         target.require_or_own("CreateAccessKey")?;
         if edit.identity(User, name).is_ok_and(|user| Status::of(user) != status) {
-            target.require("UpdateUser")?;
+            target.require("SetUserStatus")?;
             reject_own_user(call, name)?;
         }
         changes::put_user(edit, name, &request.secret_key)?;
@@ -57,7 +57,7 @@ pub(super) fn info(call: &Call<'_>) -> Result<Value, ApiError> {
 pub(super) async fn set_status(call: &Call<'_>) -> Result<(), ApiError> {
     let (name, status) = (call.subject("accessKey")?, Status::parse(call.parameter("status")?)?);
     call.change(|edit| {
-        call.target(edit, User, name).require("UpdateUser")?;
+        call.target(edit, User, name).require("SetUserStatus")?;
         reject_own_user(call, name)?;
         changes::set_status(edit, User, name, status)
     })

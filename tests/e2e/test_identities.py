@@ -161,3 +161,11 @@ def test_a_node_of_an_older_release_never_accepts_a_user(new_cluster: NewCluster
     with refused("InvalidAccessKeyId"):
         third.s3((created["AccessKeyId"], created["SecretAccessKey"])).list_buckets()
     third.s3().list_buckets()
+
+
+def test_hiding_a_built_in_policy_needs_permission_to_change_policies(account: Account) -> None:
+    iam = client(account.node, "iam", account.user("author", allow("iam:CreatePolicy")))
+
+    iam.create_policy(PolicyName="new", PolicyDocument=policy(allow("*")))
+    with refused("AccessDenied"):
+        iam.create_policy(PolicyName="ReadOnly", PolicyDocument=policy(allow("*")))
