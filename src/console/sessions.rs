@@ -17,6 +17,9 @@ const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
 /// Maximum number of sessions per credential. All operators together count as one credential. A
 /// further sign-in evicts the least recently used session.
 const SESSIONS_PER_PRINCIPAL_MAX: usize = 32;
+/// Maximum number of sessions of all users of one account, which can create any number of users.
+const SESSIONS_PER_ACCOUNT_MAX: usize = SESSIONS_MAX / 4;
+
 /// Maximum total number of sessions. Operators can still sign in when this limit is reached.
 const SESSIONS_MAX: usize = 4_096;
 
@@ -119,8 +122,12 @@ impl Sessions {
                 own().min_by_key(|(_, session)| session.last_used).map(|(name, _)| *name)?;
             sessions.remove(&least_recent);
         }
-        if sessions.len() >= SESSIONS_MAX && principal != Principal::Operator {
-            return None;
+        if let Principal::Key(key) = &principal {
+            let is_of_account = |session: &&Session| matches!(&session.principal, Principal::Key(other) if other.account == key.account);
+            let of_account = sessions.values().filter(is_of_account).count();
+            if sessions.len() >= SESSIONS_MAX || of_account >= SESSIONS_PER_ACCOUNT_MAX {
+                return None;
+            }
         }
         let token = hex::encode([entropy.next_id(), entropy.next_id()].concat());
         sessions

@@ -9,7 +9,7 @@ use crate::registry::settings::policy::IdentityPolicy;
 use super::account::{AccessKey, IdentityKind, Secret};
 use super::edit::AccountEdit;
 use super::error::IamError;
-use super::limits::KEYS_PER_HOLDER_MAX;
+use super::limits::{KEY_BYTES_PER_USER_MAX, KEYS_PER_HOLDER_MAX};
 use super::names::check_description;
 use super::sessions::SESSION_KEY_PREFIX;
 
@@ -51,8 +51,8 @@ impl AccountEdit<'_> {
             let reason = format!("The access key ID {id} is in use. Choose another ID.");
             return Err(IamError::EntityAlreadyExists(reason));
         }
-        let key = Arc::new(AccessKey {
-            id: id.clone(),
+        let key = AccessKey {
+            id,
             secret: secret.unwrap_or(Secret(random_secret)),
             user: user.map(|name| name.to_ascii_lowercase()),
             created: self.now,
@@ -63,9 +63,27 @@ impl AccountEdit<'_> {
             description,
             // A deleted key may have had the same ID and secret.
             sessions_from: self.account.revision,
-        });
+        };
+        self.store_key(key)
+    }
+
+    fn store_key(&mut self, key: AccessKey) -> Result<Arc<AccessKey>, IamError> {
         check_key(&key)?;
-        self.account.keys.insert(id, Arc::clone(&key));
+        let key = Arc::new(key);
+        self.account.keys.insert(key.id.clone(), Arc::clone(&key));
+        let bytes = |key: &Arc<AccessKey>| {
+            key.policy.as_ref().map_or(0, |it| it.text().len())
+                + key.name.len()
+                + key.description.len()
+        };
+        if key.user.is_some()
+            && self.keys_of(key.user.as_deref()).map(bytes).sum::<usize>() > KEY_BYTES_PER_USER_MAX
+        {
+            return Err(IamError::LimitExceeded(format!(
+                "The policies and descriptions of a user's access keys cannot exceed {} KiB.",
+                KEY_BYTES_PER_USER_MAX >> 10
+            )));
+        }
         Ok(key)
     }
 
@@ -86,10 +104,7 @@ impl AccountEdit<'_> {
         if key.is_disabled || key.secret != old.secret {
             key.sessions_from = self.account.revision;
         }
-        check_key(&key)?;
-        let key = Arc::new(key);
-        self.account.keys.insert(old.id.clone(), Arc::clone(&key));
-        Ok(key)
+        self.store_key(key)
     }
 
     /// Deletes an access key.

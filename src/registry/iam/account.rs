@@ -464,15 +464,16 @@ impl Account {
     #[must_use]
     pub fn effective_policies(&self, identity: &Identity) -> Vec<IdentityPolicy> {
         let groups = self.groups_of(identity).filter(|group| !group.is_disabled);
-        let mut policies = Vec::new();
+        let (mut policies, mut attached) = (Vec::new(), BTreeSet::new());
         for holder in groups.map(|group| &**group).chain([identity]) {
             policies.extend(holder.inline.values().map(|inline| inline.document.clone()));
-            // A later release may attach a built-in policy that this one lacks, and which may deny.
-            policies.extend(holder.attached.iter().map(|reference| match self.policy(reference) {
-                Ok(policy) => policy.document(),
-                Err(_) => IdentityPolicy::from_valid(String::new()),
-            }));
+            attached.extend(&holder.attached);
         }
+        // A later release may attach a built-in policy that this one lacks, and which may deny.
+        policies.extend(attached.into_iter().map(|reference| match self.policy(reference) {
+            Ok(policy) => policy.document(),
+            Err(_) => IdentityPolicy::from_valid(String::new()),
+        }));
         policies
     }
 }

@@ -81,6 +81,11 @@ pub mod limits {
     pub const ROLE_SESSION_SECONDS_MAX: u32 = 43_200;
     /// The longest session of any kind, in seconds.
     pub const SESSION_SECONDS_MAX: u32 = 129_600;
+    /// The size of all policies of one caller together.
+    pub const POLICY_BYTES_PER_CALLER_MAX: usize = 256 << 10;
+    /// The size of the policies, names and descriptions of all access keys of one user. Users may
+    /// create keys for themselves, and must not be able to fill their account.
+    pub const KEY_BYTES_PER_USER_MAX: usize = 128 << 10;
     /// The number of substring searches that all policies of one caller may need together.
     pub const SEARCHES_PER_CALLER_MAX: usize = 1_024;
 }

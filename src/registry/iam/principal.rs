@@ -21,7 +21,7 @@ use crate::registry::settings::policy::{
 
 use super::account::{AccessKey, Account, Identity};
 use super::context::{CallContext, PrincipalCall};
-use super::limits::SEARCHES_PER_CALLER_MAX;
+use super::limits::{POLICY_BYTES_PER_CALLER_MAX, SEARCHES_PER_CALLER_MAX};
 use super::sessions::Session;
 
 /// What a principal acts as.
@@ -332,9 +332,8 @@ impl Principal {
     /// resource may still allow the request.
     #[must_use]
     pub fn decide(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
-        let searches = self.policies.iter().chain(&self.boundaries).map(IdentityPolicy::searches);
         let allows = |policy: &IdentityPolicy| policy.evaluate(query) == PolicyDecision::Allowed;
-        if searches.sum::<usize>() > SEARCHES_PER_CALLER_MAX
+        if self.has_too_many_policies()
             || (!self.boundaries.iter().all(allows) && !is_planted(Mutation::IgnoreSessionPolicy))
         {
             return PolicyDecision::Denied;
@@ -352,6 +351,14 @@ impl Principal {
             }
         }
         decision
+    }
+
+    /// Returns whether evaluating the policies would take too long. The size is checked first, because
+    /// counting the searches parses the policies.
+    fn has_too_many_policies(&self) -> bool {
+        let all = || self.policies.iter().chain(&self.boundaries);
+        all().map(|policy| policy.text().len()).sum::<usize>() > POLICY_BYTES_PER_CALLER_MAX
+            || all().map(IdentityPolicy::searches).sum::<usize>() > SEARCHES_PER_CALLER_MAX
     }
 
     /// Returns whether the principal's own policies allow an action that no resource policy governs,

@@ -427,3 +427,24 @@ fn builtin_policies_are_valid_and_sorted() {
     }
     assert!(builtin_policies().is_sorted_by_key(|policy| policy.name.to_ascii_lowercase()));
 }
+
+#[test]
+fn policies_of_one_caller_and_keys_of_one_user_are_bounded() {
+    let (node, large) = (Node::new(), policy("Allow", &format!("s3:{}", "x".repeat(20_000))));
+    let add_key = |number| {
+        let new = NewAccessKey {
+            policy: Some(large.clone()),
+            ..key(&format!("KEY{number}"), Some("ann"))
+        };
+        node.edit(|account| account.create_key(new)).is_ok()
+    };
+    assert_eq!((0..10).take_while(|number| add_key(*number)).count(), 6);
+
+    for number in 0..14 {
+        assert!(allows(&node.key("ANN").unwrap(), "s3:GetObject"), "{number}");
+        let name = format!("large-{number}");
+        node.edit(|account| account.put_inline_policy(User, "ann", &name, large.clone())).unwrap();
+    }
+
+    assert!(!allows(&node.key("ANN").unwrap(), "s3:GetObject"));
+}

@@ -16,14 +16,27 @@ use super::{
 /// The text of a policy and its statements. It is cheap to clone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-struct Document(Arc<(String, OnceLock<Option<Vec<Statement>>>)>);
+struct Document(Arc<(String, OnceLock<Option<Parsed>>)>);
+
+#[derive(Debug)]
+struct Parsed {
+    statements: Vec<Statement>,
+    /// The number of substring searches that one evaluation may need.
+    searches: usize,
+}
+
+impl From<Vec<Statement>> for Parsed {
+    fn from(statements: Vec<Statement>) -> Self {
+        Self { searches: statements.iter().map(Statement::searches).sum(), statements }
+    }
+}
 
 impl Document {
     fn parse(text: &str, kind: PolicyKind) -> Result<Self, MalformedPolicy> {
         // Editors on Windows put a byte order mark at the start of a file.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let statements = parse_within_limits(text, kind)?;
-        Ok(Self(Arc::new((text.to_owned(), OnceLock::from(Some(statements))))))
+        Ok(Self(Arc::new((text.to_owned(), OnceLock::from(Some(statements.into()))))))
     }
 
     fn text(&self) -> &str {
@@ -32,7 +45,11 @@ impl Document {
 
     /// Returns the statements, or `None` if this release cannot parse the text.
     fn statements(&self, kind: PolicyKind) -> Option<&[Statement]> {
-        self.0.1.get_or_init(|| parse_statements(self.text(), kind).ok()).as_deref()
+        self.parsed(kind).map(|parsed| &parsed.statements[..])
+    }
+
+    fn parsed(&self, kind: PolicyKind) -> Option<&Parsed> {
+        self.0.1.get_or_init(|| parse_statements(self.text(), kind).ok().map(Parsed::from)).as_ref()
     }
 }
 
@@ -89,8 +106,7 @@ impl IdentityPolicy {
 
     /// Returns the number of substring searches that one evaluation may need.
     pub(in crate::registry) fn searches(&self) -> usize {
-        let statements = self.0.statements(PolicyKind::Identity).unwrap_or_default();
-        statements.iter().map(Statement::searches).sum()
+        self.0.parsed(PolicyKind::Identity).map_or(0, |parsed| parsed.searches)
     }
 }
 
