@@ -8,7 +8,7 @@ use ring::digest::{Digest, SHA256, digest};
 
 use crate::audit;
 use crate::auth::{
-    Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential,
+    AuthCode, Authenticated, Authenticator, KeyLookup, Payload, RequestParts, SigningCredential,
     session_token,
 };
 use crate::http::Caller;
@@ -40,8 +40,7 @@ pub(super) fn authenticate(
     match parse_bearer(value.as_bytes()) {
         None => Ok(authenticator.authenticate(parts, now, find)?),
         Some(token) => {
-            let session = session_token(parts)?;
-            let credential = verify_bearer(token, caller, |id| find.find(id, session).ok())?;
+            let credential = verify_bearer(token, session_token(parts)?, caller, find)?;
             Ok(Authenticated { credential, payload: Payload::Unsigned })
         }
     }
@@ -52,11 +51,12 @@ fn parse_bearer(value: &[u8]) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
 }
 
-fn verify_bearer<C: SigningCredential>(
+fn verify_bearer<L: KeyLookup>(
     token: &[u8],
+    session: Option<&str>,
     caller: Option<Caller>,
-    find: impl Fn(&str) -> Option<Arc<C>>,
-) -> Result<Arc<C>, KvError> {
+    keys: L,
+) -> Result<Arc<L::Credential>, KvError> {
     if !caller.is_some_and(|caller| caller.is_private()) {
         let message = "bearer tokens are accepted only over TLS or loopback, because they could be \
              intercepted; use HTTPS or sign the request";
@@ -68,7 +68,10 @@ fn verify_bearer<C: SigningCredential>(
         let message = "invalid bearer token: expected ACCESS_KEY_ID:SECRET_ACCESS_KEY";
         KvError::new(Kind::AccessDenied, message)
     })?;
-    let credential = find(id).ok_or_else(invalid)?;
+    let credential = keys.find(id, session).map_err(|error| match error.code {
+        AuthCode::InvalidAccessKeyId => invalid(),
+        _ => error.into(),
+    })?;
     let same = constant_time_eq(&hash(credential.secret_access_key()), &hash(secret));
     same.then_some(credential).ok_or_else(invalid).inspect_err(|_| audit::claimed_key(id))
 }
@@ -107,7 +110,7 @@ mod tests {
     }
 
     fn is_accepted(token: &str, caller: Option<Caller>) -> bool {
-        verify_bearer(token.as_bytes(), caller, find).is_ok()
+        verify_bearer(token.as_bytes(), None, caller, find).is_ok()
     }
 
     #[test]

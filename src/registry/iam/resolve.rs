@@ -9,10 +9,10 @@ use crate::registry::cache::RegistryCache;
 use crate::registry::records::{Credential, OwnerId};
 use crate::registry::service::Registry;
 
-use super::account::Account;
+use super::account::{Account, Identity};
 use super::error::PrincipalError;
 use super::principal::{Principal, Subject};
-use super::sessions::{ParentKey, Session, StoredSubject, fingerprint};
+use super::sessions::{EarlierSession, ParentKey, Session, StoredSubject, fingerprint};
 
 /// Checks a token that was issued at the account revision `issued`. The token is revoked if that
 /// revision is below any of `floors`.
@@ -25,6 +25,18 @@ fn check_revision(account: &Account, issued: u64, floors: &[u64]) -> Result<(), 
         }
         () => Ok(()),
     }
+}
+
+/// Returns the role of a session that was issued at the account revision `issued`, unless the role has
+/// been deleted or disabled, or has revoked the session.
+fn valid_role<'a>(
+    account: &'a Account,
+    (name, id): (&str, &str),
+    issued: u64,
+) -> Result<&'a Arc<Identity>, PrincipalError> {
+    let role = account.roles.get(name).filter(|role| role.id == id && !role.is_disabled);
+    let role = role.ok_or(PrincipalError::InvalidToken)?;
+    check_revision(account, issued, &[role.sessions_from]).map(|()| role)
 }
 
 impl RegistryCache {
@@ -111,6 +123,13 @@ impl RegistryCache {
         }
         let (root, account) = self.account(&session.account).ok_or(PrincipalError::InvalidToken)?;
         check_revision(&account, session.revision, &[])?;
+        for EarlierSession(owner, revision, subject) in &session.chain {
+            let (_, account) = self.account(owner).ok_or(PrincipalError::InvalidToken)?;
+            check_revision(&account, *revision, &[])?;
+            if let StoredSubject::Role { name, id } = subject {
+                valid_role(&account, (name, id), *revision)?;
+            }
+        }
         let parent = session.parent.as_ref().map(|parent| self.parent_principal(parent, now));
         let mut parent = parent.transpose()?;
         let mut boundaries = parent
@@ -124,10 +143,7 @@ impl RegistryCache {
                 (parent.subject, parent.policies)
             }
             StoredSubject::Role { name, id } => {
-                let role =
-                    account.roles.get(name).filter(|role| role.id == *id && !role.is_disabled);
-                let role = role.ok_or(PrincipalError::InvalidToken)?;
-                check_revision(&account, session.revision, &[role.sessions_from])?;
+                let role = valid_role(&account, (name, id), session.revision)?;
                 (Subject::Role(Arc::clone(role)), account.effective_policies(role))
             }
             StoredSubject::External { policies } => {

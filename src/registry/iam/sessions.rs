@@ -108,6 +108,9 @@ pub(super) struct Session {
     pub(super) subject: StoredSubject,
     #[serde(rename = "p")]
     pub(super) parent: Option<ParentKey>,
+    /// The sessions from which this one was assumed. It ends when any of them is revoked.
+    #[serde(rename = "c")]
+    pub(super) chain: Vec<EarlierSession>,
     #[serde(rename = "n")]
     pub(super) name: String,
     #[serde(rename = "i")]
@@ -140,6 +143,10 @@ pub(super) enum StoredSubject {
         policies: Vec<String>,
     },
 }
+
+/// The account, the revision and the subject of a session that assumed a role.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct EarlierSession(pub(super) OwnerId, pub(super) u64, pub(super) StoredSubject);
 
 /// The long-term key that obtained a session. The session ends when the key does.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -233,6 +240,10 @@ impl SessionRequest<'_> {
         let earlier = caller.and_then(|caller| caller.session.as_ref());
         let mut boundaries = earlier.map(|session| session.boundaries.clone()).unwrap_or_default();
         boundaries.extend(self.policy.map(minified));
+        let mut chain = earlier.map(|session| session.chain.clone()).unwrap_or_default();
+        chain.extend(
+            earlier.map(|it| EarlierSession(it.account.clone(), it.revision, it.subject.clone())),
+        );
         let tags = self.tags.into_iter().filter(|_| !matches!(subject, StoredSubject::Parent));
         let tags = tags.map(|(key, value)| (format!("aws:principaltag/{key}"), vec![value]));
         let values = self.claims.into_iter().chain(tags);
@@ -247,6 +258,7 @@ impl SessionRequest<'_> {
             revision,
             subject,
             parent: caller.and_then(parent_of),
+            chain,
             name: self.name.to_owned(),
             issued: now,
             expires,

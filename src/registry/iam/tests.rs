@@ -448,3 +448,19 @@ fn policies_of_one_caller_and_keys_of_one_user_are_bounded() {
 
     assert!(!allows(&node.key("ANN").unwrap(), "s3:GetObject"));
 }
+
+#[test]
+fn revoking_a_role_ends_the_sessions_that_its_sessions_assumed() {
+    let node = Node::new();
+    node.add_role();
+    node.edit(|account| account.create_role("next", "/", trusting("*"))).unwrap();
+    let worker = node.session(&node.assume(&node.key("ROOT").unwrap())).unwrap();
+    let account = node.account();
+    let (role, caller) = (account.identity(Role, "next").unwrap(), Some(&worker));
+    let token = node.issue(SessionSubject::Role { account: &account, role, caller }, None).unwrap();
+    assert!(node.session(&token).is_ok());
+
+    node.edit(|account| account.revoke_sessions(Role, "worker")).unwrap();
+
+    assert_eq!(node.session(&token).err(), Some(PrincipalError::InvalidToken));
+}
