@@ -33,8 +33,8 @@ mod tests;
 pub(crate) use destination::{Destination, Sink, SinkError};
 pub(crate) use event::{Api, Authentication, DeletedKey, Event, Identity, clipped};
 pub(crate) use notes::{
-    auth_error, claimed_key, error, issued_key, note, object, omit, operation, operator, parameter,
-    principal, resource, via_console,
+    auth_error, claimed_key, error, federated, issued_key, note, object, omit, operation, operator,
+    parameter, principal, resource, via_console,
 };
 pub(crate) use recorder::{Observer, Recorder, RecorderConfig};
 

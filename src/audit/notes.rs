@@ -77,6 +77,12 @@ pub(crate) fn operator() {
     note(|event| event.identify(Identity { kind: OPERATOR, ..Identity::default() }));
 }
 
+/// Records a caller whom an identity provider has authenticated.
+pub(crate) fn federated(name: &str) {
+    let identity = Identity { kind: "federated", arn: Some(clipped(name)), ..Identity::default() };
+    note(|event| event.principal = Some(identity));
+}
+
 /// Records the access key of a failed authentication. The key must exist, because an unknown ID may
 /// be a secret that was entered in the wrong field.
 pub(crate) fn claimed_key(access_key_id: &str) {

@@ -14,7 +14,7 @@ use http::Extensions;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::audit::{self, Api, Identity};
+use crate::audit::{self, Api};
 use crate::federation::oidc::{Authorization, Callback};
 use crate::federation::{
     ConsoleAccess, ConsoleSignOn, Federation, FederationError, Lifetime, SignIn,
@@ -54,12 +54,6 @@ fn parse<T>(body: Result<Json<T>, JsonRejection>, fields: &str) -> Result<T, Con
     body.map(|Json(body)| body).map_err(|_| {
         ConsoleError::Invalid(format!("invalid sign-in request: send a JSON object with {fields}"))
     })
-}
-
-fn audit_identity(name: &str) {
-    let identity =
-        Identity { kind: "federated", arn: Some(audit::clipped(name)), ..<_>::default() };
-    audit::note(|event| event.principal = Some(identity));
 }
 
 impl From<FederationError> for ConsoleError {
@@ -103,7 +97,7 @@ async fn finish(
         call: CallContext::new(state.config.clock.wall(), extensions.get::<Peer>().copied()),
         lifetime: Lifetime::Longest,
         policy: None,
-        on_verified: audit_identity,
+        on_verified: audit::federated,
     };
     let principal = match sign_on(&extensions)?.finish(&sign_in, &callback).await? {
         ConsoleAccess::Operator => Principal::Operator,

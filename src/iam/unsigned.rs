@@ -1,15 +1,16 @@
 //! The STS actions that need no signature, because their parameters contain the proof of identity.
 
-use crate::audit::{self, Identity};
+use crate::audit;
 use crate::federation::oidc::TokenError;
 use crate::federation::{FederationError, Lifetime, RoleRequest, SignIn};
 use crate::registry::iam::limits::{SESSION_SECONDS_MAX, SESSION_SECONDS_MIN};
-use crate::registry::iam::{CallContext, IamError, SessionCredentials};
+use crate::registry::iam::{CallContext, IamError};
 use crate::registry::settings::policy::IdentityPolicy;
 
 use super::error::{Code, QueryError};
 use super::frontend::{FrontendState, Received};
 use super::operation::Operation;
+use super::sts::assumed;
 use super::xml::Xml;
 
 /// An unsigned action.
@@ -53,7 +54,7 @@ pub(super) async fn run(
         call: CallContext::new(state.config.clock.wall(), request.peer),
         lifetime: seconds.map_or(Lifetime::Default, Lifetime::Seconds),
         policy: policy.map_err(IamError::from)?,
-        on_verified: audit_identity,
+        on_verified: audit::federated,
     };
     match action {
         Unsigned::WebIdentity => {
@@ -64,7 +65,7 @@ pub(super) async fn run(
                 audit::resource(role.arn);
             }
             let (session, claims) = federation.web_identity(&sign_in, token, role).await?;
-            Ok(issued(&session.credentials)
+            Ok(assumed(&session.credentials)
                 .text("SubjectFromWebIdentityToken", &claims.subject)
                 .text("Audience", &session.audience)
                 .text("Provider", &claims.issuer))
@@ -72,27 +73,9 @@ pub(super) async fn run(
         Unsigned::LdapIdentity => {
             let username = params.required("LDAPUsername")?;
             let password = params.required("LDAPPassword")?;
-            Ok(issued(&federation.ldap_identity(&sign_in, username, password).await?))
+            Ok(assumed(&federation.ldap_identity(&sign_in, username, password).await?))
         }
     }
-}
-
-fn audit_identity(name: &str) {
-    let identity =
-        Identity { kind: "federated", arn: Some(audit::clipped(name)), ..<_>::default() };
-    audit::note(|event| event.principal = Some(identity));
-}
-
-/// Returns the elements that describe a new session, and records its key in the audit log.
-fn issued(session: &SessionCredentials) -> Xml {
-    audit::issued_key(&session.access_key_id);
-    let credentials = Xml::new()
-        .text("AccessKeyId", &session.access_key_id)
-        .text("SecretAccessKey", &session.secret.0)
-        .text("SessionToken", &session.token.0)
-        .date("Expiration", session.expires);
-    let user = Xml::new().text("Arn", &session.arn).text("AssumedRoleId", &session.user_id);
-    Xml::new().element("Credentials", credentials).element("AssumedRoleUser", user)
 }
 
 impl From<FederationError> for QueryError {

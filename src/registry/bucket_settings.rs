@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::membership::facts::IDENTITY_REVISION;
 use crate::replication::{Level, Outcome, TableId};
 use crate::types::BucketId;
 
@@ -41,16 +40,13 @@ impl Registry {
         change: SettingsChange,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         if let SettingsChange::Website(website) = &change
-            && let Some(older) = self.coordinator.member_below(IDENTITY_REVISION)?
+            && let Err(error) = self.require_identity_support("websites")
         {
             // An older member cannot decode this change, but here there is nothing to remove.
             if website.is_none() && bucket.settings.website.is_none() {
                 return Ok(Arc::new(bucket.clone()));
             }
-            let reason = format!(
-                "node {older} runs a release that does not support websites; upgrade it first"
-            );
-            return Err(RegistryError::Unavailable { outcome: Outcome::None, reason });
+            return Err(error);
         }
         if change.is_unknown_to_old_releases() {
             self.require_setting_support()?;
@@ -65,7 +61,7 @@ impl Registry {
             self.check_rate_limits(*limits)?;
         }
         if matches!(change, SettingsChange::Logging(_)) {
-            self.require_access_logging()?;
+            self.require_identity_support("server access logging")?;
         }
         if let Some(feature) = change.needs_upgraded_members() {
             self.require_upgraded_members(feature)?;

@@ -1,8 +1,7 @@
 //! Storage of rate limits. An account's limits are on the row of its root credential, and a bucket's
 //! limits are in its settings.
 
-use crate::membership::facts::IDENTITY_REVISION;
-use crate::replication::{Outcome, TableId};
+use crate::replication::TableId;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -44,11 +43,7 @@ impl Registry {
         if change.new_limits().is_none() {
             return Ok(());
         }
-        let Some(older) = self.coordinator.member_below(IDENTITY_REVISION)? else { return Ok(()) };
-        let reason = format!(
-            "node {older} runs a release that does not support rate limits; upgrade it first"
-        );
-        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+        self.require_identity_support("rate limits")
     }
 
     pub(super) async fn apply_rate_limits(
