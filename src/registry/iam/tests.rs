@@ -76,7 +76,7 @@ impl Node {
         let row = CredentialRow {
             version: Version::unminted(),
             access_key_id: id.to_owned(),
-            sealed_secret: self.0.secrets().seal(id, secret, &OsEntropy).unwrap(),
+            sealed_secret: self.0.secrets().seal(id, secret, &OsEntropy::new()).unwrap(),
             owner: OwnerId(owner.to_owned()),
             name: "admin".to_owned(),
             created: NOW,
@@ -97,11 +97,11 @@ impl Node {
     ) -> Result<T, IamError> {
         let mut account = Account::clone(&self.account());
         account.revision += 1;
-        let is_key_taken = |id: &str| id == "ROOT";
+        let (is_key_taken, entropy) = (|id: &str| id == "ROOT", OsEntropy::new());
         let mut edit = AccountEdit {
             account,
             now: NOW,
-            entropy: &OsEntropy,
+            entropy: &entropy,
             root_name: "admin",
             is_key_taken: &is_key_taken,
         };
@@ -125,8 +125,8 @@ impl Node {
     ) -> Result<Token, IamError> {
         let (tags, claims) = <_>::default();
         let request = SessionRequest { subject, name: "job", seconds: 900, policy, tags, claims };
-        let session = request.into_session(NOW, &OsEntropy)?;
-        let token = session.seal(self.0.secrets(), SecretRole::Current, &OsEntropy)?;
+        let session = request.into_session(NOW, &OsEntropy::new())?;
+        let token = session.seal(self.0.secrets(), SecretRole::Current, &OsEntropy::new())?;
         Ok((session.access_key_id, token))
     }
 
