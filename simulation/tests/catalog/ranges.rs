@@ -103,13 +103,31 @@ fn usage_quotas_and_listings_cover_ranges_that_split_and_move() {
 
         is_counted_exactly().await;
         // A wiped node is the first replica of some ranges, and must leave them to the others.
-        harness.cluster.wipe(World::node_id(3)).unwrap();
-        harness.start(3).await;
-        while harness.node(3).membership.identity().rebuilding {
-            let usage = harness.node(3).catalog.usage_of(&bucket).await;
-            assert!([0, KEYS as u64].contains(&usage.objects.objects), "{usage:?}");
+        let layout = node.topology.layout().unwrap();
+        let led_ranges = |number: &u8| {
+            let firsts = layout.splits().ranges().map(|range| range.replica_nodes()[0]);
+            firsts.filter(|first| *first == World::node_id(*number)).count()
+        };
+        let wiped = (3..=NODES).max_by_key(led_ranges).unwrap();
+        let network = harness.world().network();
+        let set_links = |quality| {
+            let others: Vec<u8> = (1..=NODES).filter(|number| *number != wiped).collect();
+            harness.links(&[wiped], &others, |from, to| network.set_quality(from, to, quality));
+        };
+        // Slow links delay the rebuild.
+        set_links(network.usual_quality().slow(Duration::from_millis(300)));
+        harness.cluster.wipe(World::node_id(wiped)).unwrap();
+        harness.start(wiped).await;
+        let mut counts = 0;
+        while harness.node(wiped).membership.identity().rebuilding {
+            if harness.node(wiped).topology.layout().is_ok() {
+                is_counted_exactly().await;
+                counts += 1;
+            }
             harness.world().time().sleep(Duration::from_millis(200)).await;
         }
+        assert!(counts > 1, "the rebuild ended before the usage was counted");
+        set_links(network.usual_quality());
         harness.sleep(30).await;
         assert_eq!(list(&harness, &bucket, "").await, (0..KEYS).map(name).collect::<Vec<_>>());
         assert_eq!(list(&harness, &bucket, "/").await, ["0/", "1/", "2/"]);
