@@ -31,7 +31,9 @@ mod redaction;
 mod tests;
 
 pub(crate) use destination::{Destination, Sink, SinkError};
-pub(crate) use event::{Api, Authentication, DeletedKey, Event, Identity, clipped};
+#[cfg(test)]
+pub(crate) use event::Identity;
+pub(crate) use event::{Api, Authentication, DeletedKey, Event, clipped};
 pub(crate) use notes::{
     auth_error, claimed_key, error, federated, issued_key, note, object, omit, operation, operator,
     parameter, principal, resource, via_console,

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -226,7 +225,7 @@ mod tests {
         }
         let parts =
             RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
-        authenticate(&parts, 50, |_| Some(Arc::new(Key))).is_ok()
+        authenticate(&parts, 50, |_: &str| Some(Arc::new(Key))).is_ok()
     }
 
     #[test]
