@@ -1,10 +1,11 @@
 """MinIO's admin API, with `mc admin` and minio-py."""
 
+import hashlib
 import json
 import secrets
 
 import pytest
-from minio.crypto import encrypt
+from Crypto.Cipher import AES
 from minio.error import MinioAdminException
 
 from iam_accounts import Account, allow, client, deny, policy, session_key
@@ -34,15 +35,27 @@ def unique(name):
 def add_user(account, *statements):
     """Creates a user in the way that `mc admin user add` does, and returns its key."""
     name = unique("user")
-    sdk(account.node.s3_port, account.key).user_add(name, f"{name}-secret")
+    request = {"secretKey": f"{name}-secret", "status": "enabled"}
+    assert call(account.node, account.key, "PUT", f"add-user?accessKey={name}", request, True) == (200, None)
     if statements:
         account.iam.put_user_policy(UserName=name, PolicyName="main", PolicyDocument=policy(*statements))
     return name, f"{name}-secret"
 
 
-def add_key(admin, **options):
-    credentials = json.loads(admin.add_service_account(**options))["credentials"]
-    return credentials["accessKey"], credentials["secretKey"]
+def add_key(account, parent, **fields):
+    """Creates a service account of the holder of the key `parent`, and returns its key."""
+    key = unique("key"), secrets.token_hex(8)
+    request = {"accessKey": key[0], "secretKey": key[1], **fields}
+    assert call(account.node, parent, "PUT", "add-service-account", request, True) == (200, None)
+    return key
+
+
+def encrypt(body, secret):
+    """Encrypts a short body as a client in FIPS mode does. PBKDF2 is much cheaper than the default, Argon2id."""
+    salt, prefix = secrets.token_bytes(32), secrets.token_bytes(8)
+    key = hashlib.pbkdf2_hmac("sha256", secret.encode(), salt, 8192)
+    first, last = (AES.new(key, AES.MODE_GCM, nonce=prefix + n.to_bytes(4, "little")) for n in (0, 1))
+    return salt + b"\x02" + prefix + b"".join(last.update(b"\x80" + first.digest()).encrypt_and_digest(body))
 
 
 def call(node, key, method, path, document=None, encrypted=False):
@@ -218,7 +231,7 @@ def requests(user, key):
 def operations(account, admin):
     """The requests of all operations, for a user, a key, a group and a policy that exist."""
     user = add_user(account)
-    key, _ = add_key(sdk(account.node.s3_port, user), policy=READ)
+    key, _ = add_key(account, user, policy=READ)
     admin.group_add("team", [])
     admin.policy_add("read", policy=READ)
     return requests(user[0], key)
@@ -245,15 +258,15 @@ def test_a_minio_administrator_policy_permits_every_operation(account, admin, op
     assert call(account.node, caller, "PUT", "add-service-account", {"targetUser": account.key[0]}, True) == DENIED
 
 
-def test_sessions_and_narrowed_keys_change_nothing(account, admin, operations):
+def test_sessions_and_narrowed_keys_change_nothing(account, operations):
     user = add_user(account, allow("*"))
     everything = json.loads(policy(allow("*")))
     callers = {
         "session of the root": session_key(account.sts.get_session_token()),
         "session with a policy": account.narrow(user, allow("*")),
-        "root key with a policy": add_key(admin, policy=everything),
-        "user's key with a policy": add_key(sdk(account.node.s3_port, user), policy=everything),
-        "expiring root key": add_key(admin, expiration="2999-01-01T00:00:00Z"),
+        "root key with a policy": add_key(account, account.key, policy=everything),
+        "user's key with a policy": add_key(account, user, policy=everything),
+        "expiring root key": add_key(account, account.key, expiration="2999-01-01T00:00:00Z"),
     }
 
     for name, caller in callers.items():
@@ -267,9 +280,8 @@ def test_sessions_and_narrowed_keys_change_nothing(account, admin, operations):
 
 def test_only_a_user_key_has_self_service_and_a_deny_ends_it(account, admin):
     user = add_user(account)
-    own = sdk(account.node.s3_port, user)
-    service_key, iam_key = add_key(own), account.user("made-with-iam")
-    own.user_add(user[0], "changed-secret")
+    service_key, iam_key = add_key(account, user), account.user("made-with-iam")
+    sdk(account.node.s3_port, user).user_add(user[0], "changed-secret")
     user = (user[0], "changed-secret")
 
     assert call(account.node, user, "GET", f"user-info?accessKey={user[0]}") == (200, None)
@@ -280,9 +292,9 @@ def test_only_a_user_key_has_self_service_and_a_deny_ends_it(account, admin):
     assert call(account.node, user, "PUT", "add-service-account", {}, True) == DENIED
 
 
-def test_a_secret_cannot_be_set_without_the_right_to_create_keys(account, admin):
+def test_a_secret_cannot_be_set_without_the_right_to_create_keys(account):
     victim = add_user(account, allow("*"))
-    key, _ = add_key(sdk(account.node.s3_port, victim))
+    key, _ = add_key(account, victim)
     caller = add_user(account, allow("iam:*"), deny("iam:CreateAccessKey"))
     update, secret = f"update-service-account?accessKey={key}", {"secretKey": "known-secret", "status": "enabled"}
 
@@ -294,7 +306,7 @@ def test_a_secret_cannot_be_set_without_the_right_to_create_keys(account, admin)
 def test_a_user_cannot_take_over_an_existing_access_key(account, admin):
     other = Account(account.node)
 
-    for key in (account.key, other.key, add_user(other), add_key(admin)):
+    for key in (account.key, other.key, add_user(other), add_key(account, account.key)):
         with pytest.raises(MinioAdminException, match="is in use"):
             admin.user_add(key[0], "known-secret")
         client(account.node, "sts", key).get_caller_identity()
@@ -323,7 +335,7 @@ def test_bodies_of_several_fragments_are_decrypted_on_both_sides(admin):
     document = json.loads(policy(allow(["s3:GetObject"], [f"arn:aws:s3:::bucket/{n:080}" for n in range(170)])))
     assert len(json.dumps(document)) > 16 << 10
 
-    key, _ = add_key(admin, policy=document)
+    key = json.loads(admin.add_service_account(policy=document))["credentials"]["accessKey"]
 
     assert json.loads(json.loads(admin.get_service_account(key))["policy"]) == document
 
