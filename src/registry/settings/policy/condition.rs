@@ -423,7 +423,7 @@ mod tests {
     fn unsupported_operators_keys_and_values_are_rejected() {
         for (operator, key, value) in [
             ("StringEqual", "s3:prefix", "a"),
-            ("ArnLike", "aws:PrincipalArn", "a"),
+            ("ArnMatches", "aws:PrincipalArn", "a"),
             ("NotNull", "s3:prefix", "true"),
             ("NullIfExists", "s3:prefix", "true"),
             ("ForAnyValue:Null", "s3:prefix", "true"),
