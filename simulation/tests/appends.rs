@@ -272,6 +272,18 @@ fn the_read_grace_period_starts_when_the_last_manifest_is_dropped() {
     });
 }
 
+/// Crashes a node in every fourth round, and starts it again two rounds later.
+async fn inject_fault(harness: &TestCluster, round: u8) {
+    // Each crash interrupts the appends at a different step.
+    harness.sleep(Duration::from_micros(u64::from(round) * 400)).await;
+    let victim = World::node_id(round / 4 % 3 + 1);
+    match round % 4 {
+        0 => harness.cluster.crash(victim),
+        2 => harness.cluster.start(victim),
+        _ => {}
+    }
+}
+
 #[test]
 fn concurrent_appends_survive_crashes_and_garbage_collection() {
     for seed in 1..=3 {
@@ -282,16 +294,7 @@ fn concurrent_appends_survive_crashes_and_garbage_collection() {
             for (round, length) in (0..36_u8).zip(LENGTHS.into_iter().cycle()) {
                 let data = [1, 2, 3].map(|via| (via, record(&format!("{round}.{via}"), length)));
                 let appends = data.clone().map(|(via, data)| harness.append_on(via, data));
-                let victim = World::node_id(round / 4 % 3 + 1);
-                let fault = async {
-                    // Each crash interrupts the appends at a different step.
-                    harness.sleep(Duration::from_micros(u64::from(round) * 400)).await;
-                    match round % 4 {
-                        0 => harness.cluster.crash(victim),
-                        2 => harness.cluster.start(victim),
-                        _ => {}
-                    }
-                };
+                let fault = inject_fault(harness, round);
                 let (results, ()) = join(join_all(appends), fault).await;
                 verdicts.extend(data.into_iter().map(|(_, data)| data).zip(results));
                 harness.sleep_seconds(8).await;

@@ -24,6 +24,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Key-value API", &["kv_"]),
     ("IAM and STS APIs", &["iam_"]),
     ("Rate limits", &["rate_limit_"]),
+    ("Audit log and access logs", &["audit_", "access_log_"]),
     ("HTTP listeners", &["http_"]),
     ("Node and background workers", &["started_", "memory_", "worker_"]),
     (

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use syn::{Attribute, Fields, GenericArgument, Item, ItemEnum, LitStr, PathArguments, Token, Type};
 
 use crate::generated::source::{Source, split_path, string_literal};
-use crate::registry::KeyName;
+use crate::registry::{BucketName, KeyName};
 use crate::replication::Level;
 use crate::types::{BucketId, ByteCount, ClusterId, Code, DiskId, NodeId, Zone};
 
@@ -130,6 +130,7 @@ fn custom_schema(path: &str) -> Option<Value> {
     }
     let strings = [
         (type_name::<BucketId>(), "The unique ID of a bucket."),
+        (type_name::<BucketName>(), "The name of a bucket."),
         (type_name::<ClusterId>(), "The unique ID of a cluster."),
         (type_name::<DiskId>(), "The unique ID of a disk."),
         (type_name::<NodeId>(), "The unique ID of a node."),

@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn every_section_has_keys() {
-        assert_eq!(sections().len(), 18);
+        assert_eq!(sections().len(), 20);
         for section in sections() {
             assert!(!keys_of(section).unwrap().is_empty(), "{section}");
         }

@@ -17,18 +17,17 @@ impl Config {
     /// omitted.
     #[must_use]
     pub fn understood(&self) -> Vec<(&'static str, String)> {
-        let all = |config: &Self| [config.settings(), config.audit.settings()].concat();
-        let defaults = all(&Self::default());
-        all(self).into_iter().filter(|setting| !defaults.contains(setting)).collect()
+        let defaults = Self::default().settings();
+        self.settings().into_iter().filter(|setting| !defaults.contains(setting)).collect()
     }
 
     fn settings(&self) -> Vec<Setting> {
-        [self.core_settings(), self.oidc.shown(), self.ldap.shown()].concat()
+        let identity = [self.oidc.shown(), self.ldap.shown(), self.audit.settings()];
+        [self.listener_settings(), self.storage_settings(), identity.concat()].concat()
     }
 
-    fn core_settings(&self) -> Vec<Setting> {
-        let Self { node, cluster, peer, s3, classes, kv, admin, vault, store, .. } = self;
-        let Self { packing, hints, repair, limits, log, .. } = self;
+    fn listener_settings(&self) -> Vec<Setting> {
+        let Self { node, cluster, peer, s3, classes, kv, admin, vault, .. } = self;
         vec![
             ("node.name", node.name.clone()),
             ("node.zone", node.zone.clone()),
@@ -70,6 +69,12 @@ impl Config {
             ("vault.token_file", file(vault.token_file.as_ref())),
             ("vault.mount", vault.mount.clone()),
             ("vault.ca_file", file(vault.ca_file.as_ref())),
+        ]
+    }
+
+    fn storage_settings(&self) -> Vec<Setting> {
+        let Self { store, packing, hints, repair, limits, log, .. } = self;
+        vec![
             ("store.block_cache", store.block_cache.map(bytes).unwrap_or_default()),
             ("store.write_buffers", bytes(store.write_buffers)),
             ("store.blob_files", store.blob_files.to_string()),
@@ -146,6 +151,7 @@ mod tests {
                     "vault.token",
                     "oidc.console_client_secret",
                     "ldap.bind_password",
+                    "audit.webhook_authorization",
                 ]
                 .contains(&&*setting);
                 // All storage classes are shown in a single line.

@@ -209,9 +209,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::ListBuckets(_) => return Requirement::Nothing,
         Operation::CreateBucket(_) => return Requirement::Signature,
         Operation::DeleteObjects(_) => return Requirement::PermissionOnKeys(Action::DeleteObject),
-        Operation::HeadBucket(_) | Operation::ListObjects(_) | Operation::ListObjectsV2(_) => {
-            Action::ListBucket
-        }
+        Operation::HeadBucket(_) => Action::ListBucket,
+        Operation::ListObjects(_) | Operation::ListObjectsV2(_) => Action::ListBucket,
         Operation::DeleteBucket(_) => Action::DeleteBucket,
         Operation::GetBucketSetting(setting) => setting.action(),
         Operation::DeleteBucketSetting(_) => Action::PutReplicationConfiguration,

@@ -41,7 +41,7 @@ pub(super) async fn append(
     call: &Call,
     body: UnreadBody,
 ) -> Result<PutReceipt, S3Error> {
-    let result = try_append(put, offset, call, body).await;
+    let result = Box::pin(try_append(put, offset, call, body)).await;
     let label = match &result {
         Ok(_) => "appended",
         Err(error) if error.code == Code::InvalidWriteOffset => "wrong_offset",
