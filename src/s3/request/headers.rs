@@ -24,7 +24,9 @@ const METADATA_BYTES_MAX: usize = 2048;
 
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
-const KNOWN_HEADERS: [&str; 70] = [
+const KNOWN_HEADERS: [&str; 71] = [
+    REDIRECT_LOCATION_HEADER,
+    WRITE_OFFSET_HEADER,
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -78,6 +80,7 @@ const KNOWN_HEADERS: [&str; 70] = [
     "x-amz-part-number-marker",
     "x-amz-request-payer",
     "x-amz-sdk-checksum-algorithm",
+    "x-amz-security-token",
     "x-amz-server-side-encryption",
     "x-amz-server-side-encryption-aws-kms-key-id",
     "x-amz-server-side-encryption-bucket-key-enabled",
@@ -93,8 +96,6 @@ const KNOWN_HEADERS: [&str; 70] = [
     "x-amz-te",
     "x-amz-trailer",
     "x-amz-transition-default-minimum-object-size",
-    REDIRECT_LOCATION_HEADER,
-    WRITE_OFFSET_HEADER,
 ];
 /// Headers that are accepted only with the listed values, which have no effect.
 const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
