@@ -49,8 +49,11 @@ export const prompt = /** @type {(question: Question) => Promise<unknown>} */ (/
 /** @param {string} value */
 export const documentField = (value, label = 'Policy document') => ({ label, name: 'document', type: 'textarea', rows: 14, required: true, value });
 
-/** @param {string} text */
-export const documentView = (text) => h('pre.policy', null, text.trim());
+/**
+ * Shows a valid policy. A policy that was saved as a single line is indented.
+ * @param {string} text
+ */
+export const documentView = (text) => h('pre.policy', null, text.trim().includes('\n') ? text.trim() : JSON.stringify(JSON.parse(text), null, 2));
 
 /** @param {boolean} isEnabled */
 export const statusBadge = (isEnabled) => (isEnabled ? badge('enabled', 'good') : badge('disabled', 'warn'));
