@@ -95,6 +95,7 @@ def test_an_operator_gives_a_new_user_access(tab, cluster, account):
     assert account.run("group", "info", "staff")["policies"]["attached"] == []
 
 
+@pytest.mark.lengthy
 def test_an_operator_manages_roles_and_providers(tab, cluster, account):
     issuer = "https://issuer.example/realms/team"
     tab.as_operator(cluster.token).go(at("roles", account=account.number))
@@ -163,6 +164,29 @@ def test_a_user_signs_in_with_exactly_its_permissions(tab, account):
     assert ask(node, "/console/api/buckets", tab.session).status == 401
     claim = {"access_key_id": key[0], "secret_access_key": key[1]}
     assert ask(node, "/console/api/session", None, "POST", json=claim).status == 401
+
+
+@pytest.mark.lengthy
+def test_a_user_who_may_list_one_prefix_works_in_that_folder(tab, account, tmp_path):
+    bucket = account.bucket
+    account.s3.put_object(Bucket=bucket, Key="home/ann/old", Body=b"")
+    policy = allow(["s3:GetObject", "s3:PutObject"], f"{bucket}/home/${{aws:username}}/*")
+    condition = {"StringLike": {"s3:prefix": "home/${aws:username}/*"}}
+    policy["Statement"].append({**allow("s3:ListBucket", bucket)["Statement"][0], "Condition": condition})
+    account.run("user", "create", "ann")
+    account.run("user", "put-policy", "ann", "home", account.file(policy))
+    (tmp_path / "new").write_bytes(b"text")
+
+    tab.as_owner(account.new_key("ann")).follow(bucket)
+    tab.sees("Access Denied")
+    tab.type("Find objects by prefix", "home/ann/")
+    tab.sees("home/ann/old")
+    tab.go(at("objects", bucket=bucket, prefix="home/ann/")).sees(f"s3://{bucket}/home/ann/")
+    expect(tab.page.get_by_role("link", name="old", exact=True)).to_be_visible()
+    tab.upload(tmp_path / "new")
+
+    expect(tab.page.get_by_role("link", name="new", exact=True)).to_be_visible()
+    assert json.loads(ask(account.node, f"/console/api/buckets/{bucket}", tab.session).data)["holds"] is None
 
 
 def test_a_narrowed_key_of_the_account_sees_only_its_buckets(account):

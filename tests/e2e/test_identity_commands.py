@@ -196,15 +196,12 @@ def test_revocation_ends_the_sessions_of_one_principal(account):
         assume()
 
 
-def test_accounts_are_separate_and_the_root_account_is_the_default(account):
-    node, name = account.node, f"ann-{secrets.token_hex(4)}"
-    keys = json.loads(node.cli("key", "list", "-o", "json").stdout)
-    root = next(key["account_number"] for key in keys if key["name"] == "root")
+def test_accounts_are_selected_by_number_name_or_key(account):
+    node, name = account.node, "ann"
     assert re.fullmatch(r"\d{12}", account.number) and account.number in node.cli("key", "list").stdout
+    # This cluster has no root credential.
+    assert "--account" in node.cli("user", "create", name, check=False).stderr
 
-    assert f"arn:aws:iam::{root}:user/{name}" in node.cli("user", "create", name).stdout
-    assert "does not exist" in account.fails("user", "info", name)
-    node.cli("user", "delete", name)
     account.run("user", "create", name)
     for selector in (account.name, account.key[0]):
         assert name in node.cli("user", "--account", selector, "list").stdout
@@ -243,6 +240,21 @@ def test_the_responses_match_the_openapi_document(account):
         schema = operation["responses"]["200"]["content"]["application/json"]["schema"]
         assert body, path
         OAS31Validator({**schema, "components": document["components"]}).validate(body)
+
+
+@pytest.mark.lengthy
+def test_the_root_account_is_the_default(new_cluster, tmp_path):
+    cluster = new_cluster(1)
+    node, other = cluster.nodes[0], Account(cluster, tmp_path)
+    node.stop()
+    node.variables = {"QUORATE_ROOT_ACCESS_KEY_ID": "ada", "QUORATE_ROOT_SECRET_ACCESS_KEY": "correct-horse"}
+    node.start(wait="ready")
+    until(lambda: node.cli("key", "info", "ada", check=False).returncode == 0, 30, lambda: "there is no root key")
+    root = json.loads(node.cli("key", "info", "ada", "-o", "json").stdout)["account_number"]
+
+    assert f"arn:aws:iam::{root}:user/ann" in node.cli("user", "create", "ann").stdout
+
+    assert "does not exist" in other.fails("user", "info", "ann")
 
 
 @pytest.mark.lengthy
