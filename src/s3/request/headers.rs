@@ -25,8 +25,6 @@ const METADATA_BYTES_MAX: usize = 2048;
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
 const KNOWN_HEADERS: [&str; 71] = [
-    REDIRECT_LOCATION_HEADER,
-    WRITE_OFFSET_HEADER,
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -96,6 +94,8 @@ const KNOWN_HEADERS: [&str; 71] = [
     "x-amz-te",
     "x-amz-trailer",
     "x-amz-transition-default-minimum-object-size",
+    REDIRECT_LOCATION_HEADER,
+    WRITE_OFFSET_HEADER,
 ];
 /// Headers that are accepted only with the listed values, which have no effect.
 const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
