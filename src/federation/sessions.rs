@@ -125,9 +125,12 @@ impl SignIn<'_> {
         (self.on_verified)(&format!("{}#{}", claims.issuer, claims.subject));
     }
 
-    /// Returns the account that an ARN names, if that account exists.
+    /// Returns the account that an ARN names by its number or its owner ID, if that account exists.
     fn account_of(&self, arn: &str) -> Option<OwnerId> {
-        self.registry.account_by_number(arn.split(':').nth(4)?)
+        let id = arn.split(':').nth(4)?;
+        let by_owner_id =
+            || Some(self.registry.credential_of(&OwnerId(id.to_owned()))?.owner.clone());
+        self.registry.account_by_number(id).or_else(by_owner_id)
     }
 
     /// Returns the account that the configuration names by its number or its root access key.
@@ -166,9 +169,10 @@ impl SignIn<'_> {
         let provider = account.providers().find(|it| it.url == claims.issuer);
         let provider = provider.ok_or_else(untrusted)?;
         let audience = claims.audience(&provider.client_ids)?;
-        let name = request.arn.rsplit('/').next().unwrap_or_default();
+        let arn = account.arn(request.arn.splitn(6, ':').nth(5).unwrap_or_default());
+        let name = arn.rsplit('/').next().unwrap_or_default();
         let role = account.identity(IdentityKind::Role, name).ok();
-        let role = role.filter(|role| account.identity_arn(role).eq_ignore_ascii_case(request.arn));
+        let role = role.filter(|role| account.identity_arn(role).eq_ignore_ascii_case(&arn));
         let role = role.ok_or_else(untrusted)?;
 
         let (values, tags) =

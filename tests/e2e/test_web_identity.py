@@ -115,6 +115,14 @@ def test_session_has_the_rights_of_the_role_within_its_session_policy(world):
         client(world.node, "s3", session_key(response)).delete_object(Bucket=world.bucket, Key="inbox/key")
 
 
+def test_role_arn_may_name_the_account_by_its_owner_id(world):
+    role = new_role(world, world.main).replace(world.account.number, world.account.s3.list_buckets()["Owner"]["ID"])
+
+    response = assume(world, world.main.token(policy="readwrite"), role)
+
+    assert ":assumed-role/" in response["AssumedRoleUser"]["Arn"]
+
+
 def test_every_algorithm_is_verified(world):
     role = new_role(world, world.main)
     for key in world.main.keys:
