@@ -275,7 +275,7 @@ fn the_read_grace_period_starts_when_the_last_manifest_is_dropped() {
 /// Crashes a node in every fourth round, and starts it again two rounds later.
 async fn inject_fault(harness: &TestCluster, round: u8) {
     // Each crash interrupts the appends at a different step.
-    harness.sleep(Duration::from_micros(u64::from(round) * 400)).await;
+    harness.sleep(Duration::from_micros(u64::from(round) * 1_500)).await;
     let victim = World::node_id(round / 4 % 3 + 1);
     match round % 4 {
         0 => harness.cluster.crash(victim),
