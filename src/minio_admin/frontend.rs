@@ -173,7 +173,6 @@ impl MinioAdminFrontend {
             .authenticate(parts, now, registry.principals())
             .inspect_err(audit::auth_error)?;
         audit::principal(&credential);
-        // This also rejects presigned URLs, which a client may have signed for an object.
         let Payload::Signed(hash) = payload else {
             let message = "Access Denied: the signature must cover the SHA-256 of the request body";
             return Err(ApiError::new(Code::AccessDenied, message));

@@ -326,7 +326,10 @@ def test_invalid_requests_are_rejected(account):
     assert call(node, key, "PUT", "add-canned-policy?name=a", "x" * (256 << 10)) == (400, "XMinioAdminConfigTooLarge")
     assert call(node, key, "PUT", "update-group-members", {"group": "a", "members": ["nobody"]})[0] == 404
     assert call(node, (key[0], "wrong"), "GET", "groups") == (403, "SignatureDoesNotMatch")
-    assert send(node, "GET", presigned(node, "GET", PREFIX + "groups", key=key), signed=False)[0] == 403
+    assert send(node, "GET", presigned(node, "GET", PREFIX + "groups", key=key), signed=False)[0] == 400
+    for body_hash, status in [("UNSIGNED-PAYLOAD", 403), (hashlib.sha256(b"{}").hexdigest(), 400)]:
+        headers = {"x-amz-content-sha256": body_hash}
+        assert send(node, "PUT", PREFIX + "update-group-members", headers, b'{"group": "a"}', key)[0] == status
     assert send(node, "GET", "/minio/admin/v4/groups", key=key)[0] == 426
     assert account.iam.list_users()["Users"] == account.iam.list_groups()["Groups"] == []
 
