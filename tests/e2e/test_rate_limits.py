@@ -219,6 +219,7 @@ def test_paced_transfers_leave_capacity_for_other_tenants(new_cluster):
             assert rejecting_limit(lambda: tenant.put("third", body)) == "account.write_bytes"
             downloads = [start_download() for _ in range(2)]
             assert [rejecting_limit(start_download) for _ in range(3)] == ["account.read_bytes"] * 3
+            until(lambda: node.metric("quorate_rate_limit_wait_seconds_total") > 0, 30, node.tail)
 
             other.put("large", body)
             assert other.get("large") == body
@@ -228,7 +229,6 @@ def test_paced_transfers_leave_capacity_for_other_tenants(new_cluster):
     assert all(upload.result()["ETag"] for upload in uploads)
     assert [download.read() == body for download in downloads] == [True, True]
     wait_for_paced_transfers(0)
-    assert node.metric("quorate_rate_limit_wait_seconds_total") > 0
     assert "tenant reached a rate limit" in node.log_text()
 
 
