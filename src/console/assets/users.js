@@ -114,7 +114,7 @@ export async function show(page) {
     { title: 'Status', cell: (it) => statusBadge(it.enabled) },
     { title: 'Groups', kind: 'prose wide-only', cell: (it) => account.links(GROUP, it.groups) },
     { title: 'Policies', kind: 'prose wide-only', cell: (it) => account.policyLinks(it) },
-    { title: 'Access keys', kind: 'number', cell: (it) => it.access_keys.length },
+    { title: 'Keys', kind: 'number', cell: (it) => it.access_keys.length },
   ];
   return account.draw(USER, { title: 'Users', controls: [account.createButton(USER, { fields: [], words: () => [], body: () => ({}) })] },
     account.listCard(USER, { title: 'Users', about: 'Users share the buckets of their account, and can do only what their policies allow.', columns, rows }),
