@@ -370,7 +370,8 @@ def test_webhook_receives_every_line_in_order_after_an_outage(spare_node, receiv
         QUORATE_AUDIT__WEBHOOK_BATCH_SIZE="20",
     )
     keys = get_missing_keys(spare_node, "outage", 50)
-    until(lambda: receiver.failures >= 2, 20, lambda: "the node did not retry")
+    failures = receiver.failures
+    until(lambda: receiver.failures >= failures + 2, 20, lambda: "the node did not retry")
     receiver.status = 200
 
     until(lambda: receiver.keys("outage") == keys, 20, lambda: str(receiver.keys("outage")))
