@@ -6,6 +6,7 @@ import shutil
 import tarfile
 
 import pytest
+from botocore.exceptions import ClientError
 
 import data_e5f7cb7 as stored
 from cluster import BINARY, Cluster, until
@@ -104,6 +105,29 @@ def test_rate_limits_are_rejected_while_a_peer_runs_the_old_release(new_cluster)
     upgrade(old)
     for command in commands:
         until(lambda command=command: "5 reads/s" in upgraded.cli(*command, check=False).stdout, 30, upgraded.tail)
+
+
+@needs_old_binary
+def test_access_logging_is_rejected_while_a_peer_runs_the_old_release(new_cluster):
+    upgraded, old = new_cluster(2, binary=OLD_BINARY).nodes
+    for name in ("source", "logs"):
+        upgraded.s3().create_bucket(Bucket=name)
+    # The old release has no service principal, so the policy allows everyone.
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::logs/*"}
+    upgraded.s3().put_bucket_policy(Bucket="logs", Policy=json.dumps({"Statement": [statement]}))
+    upgrade(upgraded)
+
+    def failure():
+        status = {"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": ""}}
+        try:
+            upgraded.s3().put_bucket_logging(Bucket="source", BucketLoggingStatus=status)
+        except ClientError as error:
+            return str(error)
+        return ""
+
+    assert "node n2 runs a release that does not support server access logging" in failure()
+    upgrade(old)
+    until(lambda: not failure(), 30, failure)
 
 
 @needs_old_binary
