@@ -14,6 +14,7 @@ from cluster import REGION, until
 from content import KIB, MIB, data
 from programs import run
 from refusals import refused, send
+from test_packing import BUCKET, COLD, HASTY, PACKING, TWO_PLUS_ONE, is_packed, retried
 
 OFFSET = "x-amz-write-offset-bytes"
 # The object is inline at first. Later appends are merged, stored in one extent, or streamed.
@@ -272,6 +273,34 @@ def test_garbage_collection_retains_the_data_of_a_growing_object(new_cluster):
     with contextlib.closing(cluster.nodes[2].s3()) as client:
         client.delete_object(Bucket="logs", Key="log")
     until(lambda: total("quorate_freed_bytes_total") >= freed + len(expected), 60, lambda: "the data was not freed")
+
+
+@pytest.mark.lengthy
+def test_a_packed_and_encrypted_object_can_be_extended_while_it_is_reencoded(new_cluster):
+    cluster = new_cluster(3, more_config=HASTY + PACKING + TWO_PLUS_ONE)
+    node, s3 = cluster.nodes[0], cluster.nodes[0].s3()
+    s3.create_bucket(Bucket=BUCKET)
+    bodies = {f"log-{number}": data(number, 200 * KIB) for number in range(100)}
+    options = {"Bucket": BUCKET, "StorageClass": COLD, "ServerSideEncryption": "AES256"}
+    for key, body in bodies.items():
+        retried(lambda key=key, body=body: s3.put_object(**options, Key=key, Body=body))
+    until(lambda: any(is_packed(node, key) for key in list(bodies)[:10]), 90, lambda: "nothing was packed")
+
+    for length in (100, 600 * KIB, 100):
+        for key in list(bodies)[:10]:
+            body = data(key, length)
+            # After an unknown outcome, the retry may find that the first attempt has succeeded.
+            with contextlib.suppress(s3.exceptions.InvalidWriteOffset):
+                request = {**options, "Key": key, "Body": body, "WriteOffsetBytes": len(bodies[key])}
+                retried(lambda request=request: s3.put_object(**request))
+            bodies[key] += body
+        time.sleep(7)
+    until(lambda: sum(it.metric("quorate_extents_freed_total") for it in cluster.nodes) > 0, 60, lambda: "no GC ran")
+    node.kill()
+
+    survivor = cluster.nodes[1].s3()
+    for key, body in bodies.items():
+        assert retried(lambda key=key: survivor.get_object(Bucket=BUCKET, Key=key))["Body"].read() == body, key
 
 
 @pytest.mark.lengthy

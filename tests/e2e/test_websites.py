@@ -10,7 +10,7 @@ import urllib.parse
 
 import pytest
 
-from cluster import REGION, free_port
+from cluster import REGION, free_port, until
 from programs import run
 from refusals import presigned, refused, send, sign
 
@@ -64,10 +64,12 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def node(new_module_cluster):
+def node(new_module_cluster, tmp_path_factory):
     port, tls_port = free_port(), free_port()
     config = f'[website]\nlisten = "127.0.0.1:{port}"\ntls_listen = "127.0.0.1:{tls_port}"\nroot_domains = ["{DOMAIN}"]'
-    node = new_module_cluster(1, more_config=config).nodes[0]
+    audit_log = tmp_path_factory.mktemp("audit") / "audit.log"
+    node = new_module_cluster(1, more_config=f'{config}\n[audit]\nfile = "{audit_log}"').nodes[0]
+    node.audit_log = audit_log
     node.website_port, node.website_tls_port = port, tls_port
     return node
 
@@ -302,3 +304,17 @@ def test_cors_rules_apply(site):
         403,
         "AccessForbidden",
     )
+
+
+def test_the_audit_log_has_one_event_for_each_visit(node, site):
+    site.configure(WITH_ERROR_PAGE)
+    for path in ("/docs", "/missing", "/last"):
+        site.visit(path)
+
+    def visits():
+        events = [json.loads(line) for line in node.audit_log.read_text().split("\n")[:-1]]
+        events = [event for event in events if event["api"] == "website" and event.get("bucket") == site.name]
+        return [(event["key"], event["status"], event.get("error")) for event in events]
+
+    until(lambda: len(visits()) >= 3, 30, lambda: f"the visits are not logged: {visits()}")
+    assert visits() == [("docs", 302, None), ("missing", 404, "NoSuchKey"), ("last", 404, "NoSuchKey")]
