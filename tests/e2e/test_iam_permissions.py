@@ -150,8 +150,23 @@ def test_no_session_changes_keys(account, action):
         assert call(account, client(account.node, "iam", key), action) == "AccessDenied"
 
 
+@pytest.mark.parametrize("restriction", ["--policy", "--expires"])
+def test_no_narrowed_or_expiring_key_changes_keys(account, restriction, tmp_path):
+    (tmp_path / "policy.json").write_text(policy(allow("*")))
+    key = account.user(restriction.lstrip("-"), allow("*"))
+    iam = client(account.node, "iam", key)
+    value = str(tmp_path / "policy.json") if restriction == "--policy" else "30d"
+    assert call(account, iam, "CreateAccessKey") is None
+
+    account.node.cli("user", "key", "set", key[0], restriction, value, "--account", account.number)
+
+    assert call(account, iam, "ListAccessKeys") is None
+    assert [call(account, iam, action) for action in KEY_CHANGES] == ["AccessDenied"] * len(KEY_CHANGES)
+
+
 def test_a_user_manages_only_the_keys_that_its_policy_names(account):
-    iam = client(account.node, "iam", account.user("self", allow("iam:*AccessKey*", account.arn("user/self"))))
+    own_keys = allow("iam:*AccessKey*", "arn:aws:iam::*:user/${aws:username}")
+    iam = client(account.node, "iam", account.user("self", own_keys))
     foreign = account.iam.create_access_key(UserName="U")["AccessKey"]["AccessKeyId"]
     root = account.iam.create_access_key()["AccessKey"]["AccessKeyId"]
 

@@ -52,6 +52,8 @@ def test_get_caller_identity_names_each_kind_of_caller(account):
     role = identity(session_key(assumed))
     assert role["Arn"] == f"arn:aws:sts::{account.number}:assumed-role/app/session"
     assert assumed["AssumedRoleUser"] == {"Arn": role["Arn"], "AssumedRoleId": role["UserId"]}
+    status, body = fetch(account.node, account.sts.generate_presigned_url("get_caller_identity", HttpMethod="GET"))
+    assert status == 200 and account.arn("root").encode() in body
 
 
 def test_a_session_works_in_headers_presigned_urls_and_forms(account):
@@ -109,6 +111,30 @@ def test_a_session_never_has_more_rights_than_its_source(account):
     limited.list_objects_v2(Bucket=bucket)
     with refused("AccessDenied"):
         limited.put_object(Bucket=bucket, Key="a")
+
+
+def test_a_deny_prevents_sessions_without_a_role(account):
+    sts = client(account.node, "sts", account.user("alice", deny("sts:*", account.arn("user/alice"))))
+
+    with refused("AccessDenied"):
+        sts.get_session_token()
+    with refused("AccessDenied"):
+        sts.assume_role(**PLACEHOLDER)
+
+
+def test_session_tags_need_a_role_that_allows_them(account):
+    bucket, tags = account.bucket(), [{"Key": "team", "Value": "red"}]
+    tagging = trust("*", Action=["sts:AssumeRole", "sts:TagSession"])
+    role = account.role("tagged", tagging, allow("s3:PutObject", f"arn:aws:s3:::{bucket}/${{aws:PrincipalTag/team}}/*"))
+    s3 = client(account.node, "s3", session_key(assume(account, account.key, role, Tags=tags)))
+
+    s3.put_object(Bucket=bucket, Key="red/a")
+    with refused("AccessDenied"):
+        s3.put_object(Bucket=bucket, Key="blue/a")
+    with refused("AccessDenied"):
+        assume(account, account.key, account.role("untagged", trust("*")), Tags=tags)
+    with refused("ValidationError"):
+        account.sts.assume_role(**PLACEHOLDER, Tags=tags)
 
 
 def test_the_trust_policy_decides_who_assumes_a_role(cluster, account):
@@ -184,6 +210,7 @@ def test_a_session_ends_with_its_key_or_its_role(account):
             client(node, "s3", session).list_buckets()
 
 
+@pytest.mark.lengthy
 def test_sessions_and_revocation_survive_the_loss_of_the_issuing_node(new_cluster):
     first, second, third = new_cluster().nodes
     account = Account(first)
