@@ -145,7 +145,7 @@ def keycloak(folder: pathlib.Path, realm: dict[str, Any]) -> Iterator[str]:
     def is_ready() -> bool:
         return bool(urllib3.request("GET", url, retries=False, timeout=30).status == 200)
 
-    # The first compiler tier halves the time that the start takes.
+    # The server is short-lived, so the optimizing compiler would only take CPU time from its start.
     options = "-XX:TieredStopAtLevel=1"
     with running([*command, f"--http-port={port}"], folder / "log", is_ready, JAVA_OPTS_APPEND=options):
         yield url

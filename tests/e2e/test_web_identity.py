@@ -55,6 +55,7 @@ def world(new_module_cluster, tmp_path_factory):
     reconfigure(
         it.cluster,
         f"""[oidc]
+refresh_interval = "6h"
 issuers = [
   {{ url = "{it.main.url}", policy_claim = "policy", account = "{it.account.key[0]}", client_ids = ["{CLIENT_ID}"] }},
   "{it.rotating.url}",
