@@ -6,6 +6,7 @@ import json
 import secrets
 import socket
 import ssl
+import urllib.request
 import urllib.parse
 
 import pytest
@@ -318,3 +319,14 @@ def test_the_audit_log_has_one_event_for_each_visit(node, site):
 
     until(lambda: len(visits()) >= 3, 30, lambda: f"the visits are not logged: {visits()}")
     assert visits() == [("docs", 302, None), ("missing", 404, "NoSuchKey"), ("last", 404, "NoSuchKey")]
+
+
+def test_a_rate_limit_rejects_visitors_and_is_not_counted_as_a_server_error(site):
+    site.node.cli("bucket", "set", site.name, "--read-rate=1")
+
+    responses = (site.visit("/") for _ in range(200))
+    status, headers, _ = next(response for response in responses if response[0] != 200)
+
+    assert status == 503 and headers["x-quorate-rate-limit"]
+    with urllib.request.urlopen(f"{site.node.admin_url}/metrics", timeout=5) as metrics:
+        assert b'quorate_website_requests_total{status="throttled"}' in metrics.read()

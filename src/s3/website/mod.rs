@@ -19,6 +19,7 @@ use http::{HeaderValue, Method, Response, StatusCode, header};
 use crate::audit::{self, Api};
 use crate::auth;
 use crate::http::Caller as Peer;
+use crate::rate_limit::is_throttled;
 use crate::registry::settings::{RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 use crate::registry::{BucketRecord, Registry};
 
@@ -82,9 +83,12 @@ impl WebsiteFrontend {
         };
         audit::operation(Api::Website, operation);
         audit::note(|event| event.error = error_code(&reply).map(|code| code.text().into()));
-        let class = format!("{}xx", reply.status().as_u16() / 100);
+        let class = match is_throttled(&reply) {
+            true => "throttled".to_owned(),
+            false => format!("{}xx", reply.status().as_u16() / 100),
+        };
         metrics::WEBSITE_REQUESTS.with_label_values(&[class.as_str()]).inc();
-        reply
+        self.s3.rate_limiter().delay_rejection(reply)
     }
 
     async fn respond(&self, parts: &Parts) -> Result<Reply, Code> {

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use http::{HeaderValue, header};
 
+use crate::rate_limit::RATE_LIMIT_HEADER;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 
@@ -30,6 +31,9 @@ pub(super) fn error(code: Code) -> Reply {
 pub(super) fn like(failed: &Reply, code: Code) -> Reply {
     let mut page = error(code);
     copy_common_headers(failed, &mut page);
+    if let Some(limit) = failed.headers().get(RATE_LIMIT_HEADER) {
+        page.headers_mut().insert(RATE_LIMIT_HEADER, limit.clone());
+    }
     page
 }
 
