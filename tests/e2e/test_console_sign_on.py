@@ -8,8 +8,8 @@ import urllib3
 from playwright.sync_api import expect, sync_playwright
 
 from browser import Tab, launch
-from iam_accounts import Account, client
-from issuer import CLIENT_ID, CLIENT_SECRET, Issuer, reconfigure
+from iam_accounts import Account, allow, client
+from issuer import CLIENT_ID, CLIENT_SECRET, Issuer, federated_trust, reconfigure
 from refusals import refused
 
 web = urllib3.PoolManager(retries=False)
@@ -106,3 +106,29 @@ def test_code_of_another_sign_in_is_useless(world, tab):
     response = web.request("POST", f"{console}api/sso/session", json={**stolen, "redirect_uri": console})
     assert response.status == 403 and "invalid_grant" in response.json()["message"]
     assert tab.session is None
+
+
+@pytest.mark.lengthy
+def test_configured_role_decides_who_may_sign_in(world, new_cluster):
+    node, issuer = new_cluster(1).nodes[0], world.issuer
+    account = Account(node)
+    bucket = account.bucket()
+    provider = account.iam.create_open_id_connect_provider(Url=issuer.url, ClientIDList=[CLIENT_ID])
+    trust = federated_trust(provider["OpenIDConnectProviderArn"], {"StringEquals": {f"{issuer.name}:team": "blue"}})
+    reconfigure(
+        node.cluster,
+        f"""[oidc]
+issuers = ["{issuer.url}"]
+console_issuer = "{issuer.url}"
+console_client_id = "{CLIENT_ID}"
+console_client_secret = "{CLIENT_SECRET}"
+console_role_arn = "{account.role('console', trust, allow('s3:*'))}"
+""",
+    )
+    tab = Tab(world.browser, node.admin_url)
+
+    sign_on(world, tab, {"team": "red"})
+    tab.sees("does not trust this token")
+
+    sign_on(world, tab, {"team": "blue", "sub": "auth0|ada"})
+    tab.sees(bucket)

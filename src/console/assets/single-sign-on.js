@@ -3,7 +3,7 @@
 
 import { Failure, own, signIn } from './api.js';
 import { fill, h } from './dom.js';
-import { actions, button, problem } from './widgets.js';
+import { button, problem } from './widgets.js';
 
 const PENDING = 'quorate.sign-on';
 
@@ -21,7 +21,7 @@ export function signOnOffer() {
   const start = () => begin().catch((error) => fill(outcome, problem(error)));
   /** @param {{ is_enabled: boolean }} signOn */
   const show = (signOn) => signOn.is_enabled && fill(offer, h('div.card', null, isSecureContext
-    ? [actions(button('Use single sign-on', start, { class: 'primary' })), outcome]
+    ? [h('form', null, button('Use single sign-on', start, { class: 'primary' })), outcome]
     : h('p.notice.warn', null, 'This connection is not encrypted, so single sign-on is disabled.')));
   // If the node does not respond, the other sign-in methods report the failure.
   own('GET', 'sso').then(show, () => {});
