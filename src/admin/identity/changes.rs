@@ -30,6 +30,9 @@ pub(super) trait Creation: DeserializeOwned + Send + Sync + 'static {
     /// The response type.
     type Created: Serialize + Send + 'static;
 
+    /// Returns the name under which the audit log records the request.
+    fn subject(&self) -> &str;
+
     /// Creates the resource and describes it.
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<Self::Created, IamError>;
 }
@@ -101,6 +104,10 @@ fn set_enabled(
 impl Creation for CreateUserRequest {
     type Created = UserInfo;
 
+    fn subject(&self) -> &str {
+        &self.name
+    }
+
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<UserInfo, IamError> {
         edit.create_user(&self.name, self.path.as_deref().unwrap_or(DEFAULT_PATH))?;
         for group in &self.groups {
@@ -122,6 +129,10 @@ impl Change for SetUserRequest {
 
 impl Creation for CreateGroupRequest {
     type Created = GroupInfo;
+
+    fn subject(&self) -> &str {
+        &self.name
+    }
 
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<GroupInfo, IamError> {
         edit.create_group(&self.name, self.path.as_deref().unwrap_or(DEFAULT_PATH))?;
@@ -150,6 +161,10 @@ impl Change for SetGroupRequest {
 
 impl Creation for CreateRoleRequest {
     type Created = RoleInfo;
+
+    fn subject(&self) -> &str {
+        &self.name
+    }
 
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<RoleInfo, IamError> {
         let settings = RoleSettings {
@@ -182,6 +197,10 @@ impl Change for SetRoleRequest {
 
 impl Creation for CreatePolicyRequest {
     type Created = PolicyInfo;
+
+    fn subject(&self) -> &str {
+        &self.name
+    }
 
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<PolicyInfo, IamError> {
         let path = self.path.as_deref().unwrap_or(DEFAULT_PATH);
@@ -225,6 +244,10 @@ impl Change for SetPolicyRequest {
 impl Creation for CreateProviderRequest {
     type Created = ProviderInfo;
 
+    fn subject(&self) -> &str {
+        &self.url
+    }
+
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<ProviderInfo, IamError> {
         edit.create_provider(&self.url, self.client_ids.clone(), Vec::new())?;
         describe(edit, &self.url)
@@ -252,6 +275,10 @@ impl Change for SetProviderRequest {
 
 impl Creation for CreateAccessKeyRequest {
     type Created = AccessKeyCreated;
+
+    fn subject(&self) -> &str {
+        self.user.as_deref().unwrap_or("root")
+    }
 
     fn apply(&self, edit: &mut AccountEdit<'_>) -> Result<AccessKeyCreated, IamError> {
         // A missing user must never yield a key with all permissions of the account.

@@ -123,6 +123,7 @@ async fn show<R: Resource>(target: Target) -> ApiResult<R> {
 
 async fn create<C: Creation>(target: Target, body: Body<C>) -> Created<C::Created> {
     let Json(request) = body.map_err(|rejection| invalid(rejection.body_text()))?;
+    audit::resource(request.subject());
     let created = target.change(|edit| request.apply(edit)).await.map_err(admin_error)?;
     Ok((StatusCode::CREATED, Json(created)))
 }
