@@ -3,7 +3,7 @@
 //! An *account* is an owner ID. It exists while its credential, the *root key*, exists. Buckets,
 //! objects, grants and quotas belong to the account, never to one of its users.
 //!
-//! All identities of an account form one [`Account`] value, which is stored in one row ([`storage`]).
+//! All identities of an account form one [`Account`] value, which is stored in one row (`storage`).
 //! Unique names, renaming and the checks before a deletion therefore need only one compare-and-swap,
 //! and a node never sees a user without the policies that restrict it.
 //!
