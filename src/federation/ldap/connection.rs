@@ -1,8 +1,7 @@
 //! An LDAPv3 connection (RFC 4511) with the three operations that a sign-in needs: StartTLS, simple
 //! bind, and a search that returns only distinguished names.
 //!
-//! The `ldap3` crate is not used, because it panics on a malformed response, opens its own sockets,
-//! and depends on the ICU libraries through `url`.
+//! The `ldap3` crate is not used, because it depends on the ICU libraries through `url`.
 
 use std::io;
 
