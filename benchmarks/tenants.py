@@ -2,8 +2,8 @@
 """Measures the isolation of tenants and the cost of temporary credentials on one local node.
 
 The case `floods` reports one tenant's latency while another tenant floods the node, with and without a rate limit. The
-case `sessions` compares GETs with a root key and with a session token. The script needs boto3, and docs/benchmarks.md
-has the results.
+case `sessions` compares GETs with a root key and with a session token. The script needs boto3, and the results are
+in docs/benchmarks-tenants.md.
 """
 
 import argparse
@@ -173,8 +173,9 @@ def main() -> None:
     parser.add_argument("--program", type=Path, default=contenders.BUILT, help="path of the quorate binary")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES), help="cases to run (default: all)")
     options = parser.parse_args()
-    for case in options.cases:
-        with contenders.quorate(options.program, nodes=1) as running:
+    with contenders.quorate(options.program, nodes=1) as running:
+        # The floods run last, because their data would keep the node busy afterwards.
+        for case in sorted(options.cases, key=lambda case: case == "floods"):
             CASES[case](Node(options.program, running))
 
 
