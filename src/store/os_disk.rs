@@ -123,11 +123,18 @@ impl Disk for OsDisk {
     fn space(&self) -> Result<DiskSpace, StoreError> {
         let stats = rustix::fs::fstatvfs(&self.directory)
             .map_err(|error| StoreError::io("measure", &self.path, &error.into()))?;
+        let blocks = usable_blocks(stats.f_blocks, stats.f_bfree, stats.f_bavail);
         Ok(DiskSpace {
             free: stats.f_bavail.saturating_mul(stats.f_frsize),
-            total: stats.f_blocks.saturating_mul(stats.f_frsize),
+            total: blocks.saturating_mul(stats.f_frsize),
         })
     }
+}
+
+/// Returns the number of blocks that are used or available, which is the base of the `Use%` column
+/// of `df`. Free blocks that the file system reserves for other users are neither.
+const fn usable_blocks(total: u64, free: u64, available: u64) -> u64 {
+    total.saturating_sub(free).saturating_add(available)
 }
 
 /// The [`Mounts`] implementation that opens local directories by path.
@@ -304,7 +311,14 @@ fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use super::{Create, Disk, OsDisk};
+    use super::{Create, Disk, OsDisk, usable_blocks};
+
+    #[test]
+    fn reserved_blocks_count_as_neither_used_nor_available() {
+        // 66 blocks are used and 24 are available, so the disk is 73% full and not 90% full.
+        assert_eq!(usable_blocks(252, 186, 24), 90);
+        assert_eq!(usable_blocks(100, 40, 40), 100);
+    }
 
     #[test]
     fn read_stops_at_the_requested_length_or_end_of_file() {
