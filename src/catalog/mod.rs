@@ -13,13 +13,16 @@
 //! 5. An acknowledged value of the key-value API is retained until a client that has seen it
 //!    supersedes it. In a register (a key with a single value), the value is retained until any
 //!    later write replaces it.
+//! 6. In a bucket with subscriptions, a write and its outbox entry are decided together.
 
 mod body;
+mod change_recorder;
 mod checksum;
 mod classes;
 mod compat;
 mod condition;
 mod contents;
+mod dispatch;
 mod encoding_policy;
 mod encryption;
 mod encryption_error;
@@ -36,6 +39,9 @@ mod messages;
 mod object_keys;
 mod object_record;
 mod objects;
+mod outbox_index;
+mod outbox_rows;
+mod outbox_state;
 mod pack;
 mod pack_state;
 mod pagination;
@@ -55,6 +61,7 @@ mod usage;
 mod values;
 mod version_name;
 mod versions;
+mod write_context;
 mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
@@ -62,6 +69,9 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};
 pub use condition::{ExpectedAttributes, WriteCondition};
 pub use contents::BucketContents;
+pub use dispatch::{
+    BacklogLimit, BacklogReport, Delivery, DeliveryError, DeliveryRequest, PendingKey,
+};
 pub use encryption::{Encryption, MasterKeyRef, NewEncryption};
 pub use encryption_error::{EncryptionError, KmsError};
 pub use error::CatalogError;
@@ -81,11 +91,13 @@ pub use objects::{
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
+pub use outbox_state::{OverflowPolicy, SubscriptionBacklog, TargetBacklog};
 pub use pack_state::{PackSettings, PackingStatus};
 pub use records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
+pub use rows::{ChangeSummary, PendingChange};
 pub use service::{Catalog, CatalogLimits};
 pub use start::CatalogParts;
 pub use uploads::{
@@ -101,6 +113,7 @@ pub use versions::{
     ChangeLock, DeletionRequest, DeletionResult, ListVersions, ListedVersion, VersionEntry,
     VersionsPage,
 };
+pub use write_context::{Requester, WriteContext};
 pub use write_hook::CatalogWriteHook;
 
 pub(crate) use key_generation::vault_key_version;

@@ -79,6 +79,8 @@ impl Catalog {
             quotas: Arc::default(),
             kms_keys: Arc::default(),
             key_fences: Arc::clone(&write_hook.key_fences),
+            outbox: Arc::clone(&write_hook.outbox),
+            context: None,
         }
     }
 
@@ -152,6 +154,9 @@ impl Catalog {
                 let extents = self.garbage_collector().local_references(queries).await;
                 Ok(CatalogReply::References { extents })
             }
+            request @ (CatalogRequest::Backlogs { .. }
+            | CatalogRequest::PendingKeys { .. }
+            | CatalogRequest::OverdueRows { .. }) => self.serve_outbox_request(request).await,
             CatalogRequest::Lost { routing, sort } => {
                 self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }

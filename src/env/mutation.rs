@@ -249,6 +249,30 @@ mutations! {
     IgnoreIdentityDeny = "ignore-identity-deny",
     /// A session outlives its revocation.
     IgnoreRevocation = "ignore-revocation",
+    /// A write discards the pending changes of the row that it replaces.
+    OverwriteDropsOutbox = "overwrite-drops-outbox",
+    /// A gateway repeats a blind write although the bucket has gained a subscription.
+    BlindWriteWhenSubscribed = "blind-write-when-subscribed",
+    /// The dispatcher delivers the changes in its own replica, which may not be decided.
+    DeliverUndecided = "deliver-undecided",
+    /// The dispatcher acknowledges a change that the target did not accept.
+    AcknowledgeUndelivered = "acknowledge-undelivered",
+    /// An acknowledgement also removes the changes that were added after the delivery.
+    AcknowledgeAllEntries = "acknowledge-all-entries",
+    /// An acknowledgement counts as a new write of the object.
+    AcknowledgementIsWrite = "acknowledgement-is-write",
+    /// A sequencer is taken from the gateway's clock alone.
+    SequencerFromClock = "sequencer-from-clock",
+    /// A deleted row with pending changes counts as a tombstone, and is purged.
+    PurgePendingDeletion = "purge-pending-deletion",
+    /// A full outbox drops its entries without storing an overflow row.
+    OverflowNotStored = "overflow-not-stored",
+    /// The deletion of a version is delivered although a concurrent change made it void.
+    DeliverVoidDeletion = "deliver-void-deletion",
+    /// A node discards the changes of a subscription that it does not know yet.
+    DiscardUnknownSubscription = "discard-unknown-subscription",
+    /// A replica does not report overdue changes to the replica that delivers them.
+    OverdueRowsUnreported = "overdue-rows-unreported",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -14,6 +14,7 @@ mod admin;
 mod audit;
 mod certificates;
 mod console;
+mod deliveries;
 mod discovery;
 mod disk_watcher;
 mod disks;

@@ -168,6 +168,7 @@ impl RunningNode {
         .await
         .context("cannot start the node")?;
         configure_background_work(&config, &node)?;
+        super::deliveries::start(&node);
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let logs = RequestLogs::start(&config, &node).await?;

@@ -43,6 +43,8 @@ struct Tables {
     names: BTreeMap<BucketId, String>,
     /// Names of the buckets that have server access logging enabled.
     logged: BTreeSet<String>,
+    /// Names of the buckets that have subscriptions.
+    subscribed: BTreeSet<String>,
     /// Credential rows by access key ID. The decrypted credential is `None` if the secret cannot be
     /// decrypted.
     credentials: BTreeMap<String, (CredentialRow, Option<Arc<Credential>>)>,
@@ -207,6 +209,11 @@ impl RegistryCache {
     /// Returns whether any bucket has server access logging enabled.
     pub(super) fn has_access_logging(&self) -> bool {
         !self.tables.read().logged.is_empty()
+    }
+
+    /// Returns whether any bucket has subscriptions.
+    pub(super) fn has_subscriptions(&self) -> bool {
+        !self.tables.read().subscribed.is_empty()
     }
 
     /// Returns the names of the buckets whose rows satisfy `predicate`.
@@ -383,6 +390,11 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
         tables.logged.insert(name.clone());
     } else {
         tables.logged.remove(&name);
+    }
+    if row.state != BucketState::Deleted && !row.settings.subscriptions.is_empty() {
+        tables.subscribed.insert(name.clone());
+    } else {
+        tables.subscribed.remove(&name);
     }
     let record = Arc::new(row.record());
     tables.buckets.insert(name, CachedBucket { row, record });

@@ -36,6 +36,7 @@ mod secret_rotation;
 mod service;
 pub mod settings;
 mod shards;
+mod subscriptions;
 
 pub use buckets::CreateBucket;
 pub use cache::RegistryCache;

@@ -60,11 +60,13 @@ pub(crate) struct Call {
     /// The upload permit, which is held until the response is complete.
     #[expect(dead_code, reason = "the permit is held only to be released on drop")]
     pub(crate) permit: Option<Arc<BodyPermit>>,
+    /// The catalog with the request's write context, if the request needs one.
+    pub(crate) catalog: Option<Arc<Catalog>>,
 }
 
 impl Call {
     pub(crate) fn catalog(&self) -> &Catalog {
-        &self.shared.catalog
+        self.catalog.as_deref().unwrap_or(&self.shared.catalog)
     }
 
     /// Returns the registry, which stores buckets and credentials.

@@ -354,7 +354,8 @@ impl S3Frontend {
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
-        let call = Call { shared, request, caller, access, ids, permit };
+        let call = Call { shared, request, caller, access, ids, permit, catalog: None };
+        let call = call.with_write_context(&operation, peer);
         Ok(Admitted { operation, call, payload, expectations, form: None, deferred_charge })
     }
 

@@ -48,6 +48,7 @@ mod rate_limits;
 mod reply;
 mod request;
 mod website;
+mod write_context;
 mod xml;
 
 use crate::auth::{dates, percent};

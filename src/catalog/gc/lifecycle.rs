@@ -38,8 +38,10 @@ use crate::catalog::locks::Bypass;
 use crate::catalog::segments::segments_of;
 use crate::catalog::uploads::ListUploads;
 use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
+use crate::catalog::write_context::WriteContext;
 use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
 use crate::registry::BucketRecord;
+use crate::registry::settings::ChangeSource;
 use crate::registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
@@ -272,7 +274,8 @@ impl GarbageCollector {
             }
             VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. } => "version",
         };
-        match self.catalog.delete_object(bucket, &version.head.key, deletion).await {
+        let catalog = self.catalog.with_context(WriteContext::of(ChangeSource::Lifecycle));
+        match catalog.delete_object(bucket, &version.head.key, deletion).await {
             Ok(_) => {
                 LIFECYCLE_ACTIONS.with_label_values(&[label]).inc();
                 probe::sometimes("a lifecycle rule expires a version");

@@ -25,6 +25,11 @@ use crate::types::{Key, UploadId};
 
 use super::bodies::SmallBodies;
 
+/// Returns whether an unconditional write may ignore the record that it replaces.
+fn allows_blind_writes(bucket: &BucketRecord) -> bool {
+    !bucket.is_versioned() && bucket.settings.subscriptions.is_empty()
+}
+
 impl Catalog {
     /// Stores an object if `condition` holds at the moment of the commit. On return, the object is
     /// durable on a quorum of its replicas. A condition that already fails is reported before the
@@ -136,10 +141,10 @@ impl Catalog {
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let is_always = condition.is_always();
-        if is_always && !bucket.is_versioned() {
+        if is_always && allows_blind_writes(bucket) {
             match self.overwrite_object_row(bucket, key, &new, started_at).await {
-                // The bucket has become versioned and nothing was written, so add a version below.
-                Err(CatalogError::BucketChanging) if self.has_become_versioned(bucket) => {}
+                // The bucket has changed and nothing was written, so update the record below.
+                Err(CatalogError::BucketChanging) if self.now_forbids_blind_writes(bucket) => {}
                 written => return written,
             }
         }
@@ -150,8 +155,8 @@ impl Catalog {
         if is_always { written.map_err(CatalogError::without_condition) } else { written }
     }
 
-    fn has_become_versioned(&self, bucket: &BucketRecord) -> bool {
-        self.registry.bucket_by_id(bucket.id).is_some_and(|now| now.is_versioned())
+    fn now_forbids_blind_writes(&self, bucket: &BucketRecord) -> bool {
+        self.registry.bucket_by_id(bucket.id).is_some_and(|now| !allows_blind_writes(&now))
     }
 
     /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.

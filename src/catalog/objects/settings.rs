@@ -92,8 +92,7 @@ impl Catalog {
             }
             object.settings.written.get_or_insert(UnixMillis(row.written().millis()));
             object.data_write = Some(row.original_write());
-            let object = Some(object);
-            Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
+            Ok(RecordUpdate::of_metadata(object, inline))
         };
         self.update_in_place(bucket, key, Arc::new(update), started_at).await
     }

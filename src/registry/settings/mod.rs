@@ -12,12 +12,16 @@ mod acl;
 mod class;
 mod cors;
 mod encryption;
+mod event_kind;
 mod grants;
 pub mod lifecycle;
 mod logging;
+mod notification;
 pub mod policy;
 mod quota;
 mod rate_limits;
+mod replication;
+mod subscriptions;
 mod tags;
 mod website;
 
@@ -34,12 +38,19 @@ pub use acl::{Acl, CannedAcl, Grant, Grantee, GroupGrants, Permission};
 pub use class::{InvalidStorageClass, StorageClass};
 pub use cors::{CorsRequest, CorsRule};
 pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
+pub use event_kind::EventKind;
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};
+pub use notification::NotificationRule;
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
+pub use replication::ReplicationRule;
+pub use subscriptions::{
+    ChangeSource, ObjectChange, Purpose, Subscription, SubscriptionId, SubscriptionRules,
+    Subscriptions,
+};
 pub use tags::{InvalidTag, Tags};
 pub use website::{KeyReplacement, RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 
@@ -99,6 +110,11 @@ pub struct BucketSettings {
     /// Destination of the server access logs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logging: Option<AccessLogging>,
+    /// Destinations of the bucket's changes. Only
+    /// [`Registry::change_settings_fenced`](crate::registry::Registry::change_settings_fenced) may
+    /// change them.
+    #[serde(skip_serializing_if = "Subscriptions::is_empty")]
+    pub subscriptions: Subscriptions,
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,

@@ -1,0 +1,276 @@
+//! The change recorder, which derives the outbox of a new row from the row that it replaces. It
+//! runs inside Paxos rounds and performs no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::causality::HybridTime;
+use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::registry::BucketRecord;
+use crate::registry::settings::{
+    BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, Subscription, Tags,
+};
+use crate::types::Key;
+
+use super::error::CatalogError;
+use super::outbox_state::{DROPPED, OverflowPolicy};
+use super::rows::{
+    ChangeSummary, ObjectRow, Outbox, StoredObject, VersionId, VersionRow, VersionState,
+};
+use super::service::Catalog;
+use super::write_context::WriteContext;
+
+/// The meaning of an update of an object record for subscribers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// The update stores a new object, a delete marker or a tombstone.
+    #[default]
+    Write,
+    /// The update keeps the object's data. It causes an event if clients can see a difference.
+    Metadata,
+    /// The update only completes a change that another row records with the given sequencer.
+    RecordedElsewhere(u64),
+}
+
+/// The reason that a subscribed row was not written.
+#[derive(Debug)]
+pub(super) enum RecordError {
+    /// The outbox must first move its entries to an overflow row.
+    OutboxFull,
+    /// The write was rejected.
+    Rejected(CatalogError),
+}
+
+impl From<CatalogError> for RecordError {
+    fn from(error: CatalogError) -> Self {
+        Self::Rejected(error)
+    }
+}
+
+/// A change that is about to be added to an outbox.
+struct Draft<'a> {
+    kind: EventKind,
+    version: Option<VersionId>,
+    /// The object before the change.
+    before: Option<&'a StoredObject>,
+    /// The object after the change.
+    after: Option<&'a StoredObject>,
+    is_version_deletion: bool,
+}
+
+/// The inputs from which one write derives its outbox entry.
+pub(super) struct ChangeRecorder {
+    settings: Arc<BucketSettings>,
+    is_versioned: bool,
+    key: Key,
+    context: Arc<WriteContext>,
+    /// The lower bound of the sequencer, and the time of the change.
+    times: (HybridTime, UnixMillis),
+    /// The targets whose backlog has reached its limit.
+    overflowing: Arc<BTreeMap<String, OverflowPolicy>>,
+    /// The targets for which the latest attempt dropped its event.
+    dropped: Mutex<Vec<String>>,
+}
+
+impl Catalog {
+    /// Returns the recorder for a write whose sequencer must be at least `floor`.
+    pub(super) fn change_recorder(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        floor: HybridTime,
+    ) -> Arc<ChangeRecorder> {
+        Arc::new(ChangeRecorder {
+            settings: Arc::clone(&bucket.settings),
+            is_versioned: bucket.is_versioned(),
+            key: key.clone(),
+            context: self.context.clone().unwrap_or_default(),
+            times: (floor, self.coordinator.site().clock.wall()),
+            overflowing: self.outbox.overflowing.load_full(),
+            dropped: Mutex::default(),
+        })
+    }
+}
+
+impl ChangeRecorder {
+    /// Returns the outbox of the object record `new`, which replaces `current`.
+    pub(super) fn for_object(
+        &self,
+        current: Option<&ObjectRow>,
+        new: &ObjectRow,
+        effect: Effect,
+    ) -> Result<Outbox, RecordError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let (before, after) = (current.and_then(|row| row.object.as_ref()), new.object.as_ref());
+        let kind = match (effect, after) {
+            (Effect::RecordedElsewhere(sequencer), _) => {
+                outbox.sequencer = outbox.sequencer.max(sequencer);
+                None
+            }
+            (Effect::Metadata, _) => self.metadata_kind(before, after),
+            (Effect::Write, Some(object)) => Some(self.creation_kind(object)),
+            (Effect::Write, None) if new.version_state.is_some() => Some(self.marker_kind()),
+            (Effect::Write, None) => Some(self.deletion_kind()),
+        };
+        let Some(kind) = kind else { return Ok(outbox) };
+        let version = new.version_state.as_ref().map(VersionState::id);
+        let count = outbox.entries.len();
+        let was_full = outbox.is_full();
+        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion: false })?;
+        match was_full && outbox.entries.len() > count {
+            true => Err(RecordError::OutboxFull),
+            false => Ok(outbox),
+        }
+    }
+
+    /// Returns the outbox of the version row `new`, which replaces `current`. `deleted` is the
+    /// object that the update deletes, if any. The object record may still hold that object, in
+    /// which case the deletion can be void. The dispatcher checks this before it delivers the entry.
+    pub(super) fn for_version(
+        &self,
+        (current, new): (Option<&VersionRow>, &VersionRow),
+        version: VersionId,
+        deleted: Option<&StoredObject>,
+    ) -> Result<Outbox, CatalogError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let before = current.and_then(VersionRow::object).or(deleted);
+        let is_version_deletion = new.stored.is_none();
+        let kind = if is_version_deletion {
+            // Any earlier deletion was void, because the version still existed.
+            let is_deletion = |it: &ChangeSummary| it.kind.is_deletion();
+            outbox.entries.retain(|entry| !entry.summary.as_ref().is_some_and(is_deletion));
+            Some(self.deletion_kind())
+        } else {
+            self.metadata_kind(before, new.object())
+        };
+        let Some(kind) = kind else { return Ok(outbox) };
+        // A version row has no overflow rows. Its one deletion is always accepted.
+        if outbox.is_full() && !is_version_deletion {
+            let reason = "too many changes of this version have not been delivered yet; check the \
+                          bucket's targets with 'quorate target list'";
+            return Err(CatalogError::SlowDown { reason: reason.to_owned() });
+        }
+        let (version, after) = (Some(version), new.object());
+        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion })?;
+        Ok(outbox)
+    }
+
+    /// Counts the events that the committed write dropped.
+    pub(super) fn count_dropped(&self) {
+        for target in self.dropped.lock().drain(..) {
+            DROPPED.with_label_values(&[target]).inc();
+        }
+    }
+
+    /// Adds an entry for the subscriptions that select the change, if there are any.
+    fn add(&self, outbox: &mut Outbox, draft: &Draft<'_>) -> Result<(), CatalogError> {
+        let subscribers = self.subscribers(draft)?;
+        if subscribers.is_empty() {
+            return Ok(());
+        }
+        let mut summary = ChangeSummary::bare(draft.kind, draft.version);
+        if let Some(object) = draft.after {
+            (summary.size, summary.etag) = (object.size, object.etag.clone());
+        }
+        let (notified, replicated): (Vec<&Subscription>, Vec<_>) =
+            subscribers.iter().partition(|it| it.purpose() == Purpose::Notification);
+        if !notified.is_empty() {
+            let is_reported = |(name, _): &&(String, String)| {
+                name == "content-type" || name.starts_with("x-amz-meta-")
+            };
+            let headers = draft.after.iter().flat_map(|object| &object.headers);
+            summary.headers = headers.filter(is_reported).cloned().collect();
+            summary.requester.clone_from(&self.context.requester);
+        }
+        if !self.is_versioned {
+            replicated.iter().for_each(|subscription| outbox.coalesce(subscription.id));
+        }
+        outbox.push(self.times, subscribers.iter().map(|it| it.id).collect(), summary);
+        Ok(())
+    }
+
+    /// Returns the subscriptions that select the change and have capacity for it.
+    fn subscribers(&self, draft: &Draft<'_>) -> Result<Vec<&Subscription>, CatalogError> {
+        let (subscriptions, no_tags) = (&self.settings.subscriptions, Tags::default());
+        let change = ObjectChange {
+            kind: draft.kind,
+            key: self.key.as_str(),
+            tags: draft.after.or(draft.before).map_or(&no_tags, |object| &object.settings.tags),
+            is_version_deletion: draft.is_version_deletion,
+            // During an import, a missing object may still exist in the origin.
+            is_observable: draft.after.or(draft.before).is_some()
+                || draft.version.is_some()
+                || subscriptions.of(Purpose::Import).next().is_some(),
+            source: &self.context.source,
+        };
+        let (mut selected, mut dropped) = (Vec::new(), Vec::new());
+        for subscription in subscriptions.iter().filter(|it| it.selects(&change)) {
+            let target = &subscription.target;
+            let is_limited = subscription.purpose() == Purpose::Notification;
+            match self.overflowing.get(target).filter(|_| is_limited) {
+                None => selected.push(subscription),
+                Some(OverflowPolicy::Drop) => dropped.push(target.clone()),
+                Some(OverflowPolicy::Block) => {
+                    let reason = format!(
+                        "the event target '{target}' has reached its limit of pending events; ask \
+                         the operator to check it with 'quorate target test {target}'"
+                    );
+                    return Err(CatalogError::SlowDown { reason });
+                }
+            }
+        }
+        *self.dropped.lock() = dropped;
+        Ok(selected)
+    }
+
+    fn creation_kind(&self, object: &StoredObject) -> EventKind {
+        let inferred = if object.upload.is_some() { EventKind::Complete } else { EventKind::Put };
+        self.context.kind.filter(|kind| kind.is_creation()).unwrap_or(inferred)
+    }
+
+    fn deletion_kind(&self) -> EventKind {
+        match self.context.source {
+            ChangeSource::Lifecycle => EventKind::Expire,
+            _ => EventKind::Delete,
+        }
+    }
+
+    fn marker_kind(&self) -> EventKind {
+        match self.context.source {
+            ChangeSource::Lifecycle => EventKind::ExpireMarker,
+            _ => EventKind::DeleteMarker,
+        }
+    }
+
+    /// Returns the kind of a metadata change, or `None` if only the location of the data changed.
+    fn metadata_kind(
+        &self,
+        before: Option<&StoredObject>,
+        after: Option<&StoredObject>,
+    ) -> Option<EventKind> {
+        let (before, after) = (before?, after?);
+        let (old, new) = (&before.settings, &after.settings);
+        let differences = [
+            (old.tags != new.tags && new.tags.is_empty(), EventKind::DeleteTagging),
+            (old.tags != new.tags, EventKind::PutTagging),
+            (old.acl != new.acl, EventKind::PutAcl),
+            (before.lock.retention != after.lock.retention, EventKind::PutRetention),
+            (before.lock != after.lock, EventKind::PutLegalHold),
+            (before.class != after.class, EventKind::Transition),
+        ];
+        let inferred = differences.into_iter().find_map(|(differs, kind)| differs.then_some(kind));
+        self.context.kind.filter(|kind| kind.is_metadata_change()).or(inferred)
+    }
+}
+
+/// Returns the outbox with which a write starts.
+fn carried(current: Option<&Outbox>) -> Outbox {
+    let mut outbox = current.cloned().unwrap_or_default();
+    if is_planted(Mutation::OverwriteDropsOutbox) {
+        outbox.entries.clear();
+    }
+    outbox
+}
