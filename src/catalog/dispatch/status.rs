@@ -122,7 +122,7 @@ impl Catalog {
         for (node, reply) in replies {
             match reply {
                 Some(CatalogReply::PendingKeys { keys }) if keys.is_empty() => {
-                    drop(drained.insert(node))
+                    drained.extend([node]);
                 }
                 Some(CatalogReply::PendingKeys { .. }) => is_any_pending = true,
                 _ => {}
