@@ -167,6 +167,9 @@ impl ChangeRecorder {
 
     /// Adds an entry for the subscriptions that select the change, if there are any.
     fn add(&self, outbox: &mut Outbox, draft: &Draft<'_>) -> Result<(), CatalogError> {
+        if let Some(reason) = self.settings.write_refusal(&self.context.source) {
+            return Err(CatalogError::SlowDown { reason });
+        }
         let subscribers = self.subscribers(draft)?;
         if subscribers.is_empty() {
             return Ok(());

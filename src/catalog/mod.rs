@@ -55,6 +55,7 @@ mod row_keys;
 mod rows;
 mod segments;
 mod service;
+mod site_access;
 mod start;
 mod uploads;
 mod usage;

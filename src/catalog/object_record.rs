@@ -97,7 +97,7 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
-        if !bucket.settings.subscriptions.is_empty() {
+        if bucket.settings.records_changes() {
             return Box::pin(self.update_subscribed_row(bucket, key, update, started_at)).await;
         }
         let empty = ObjectRow::tombstone(bucket.id, bucket.epoch);

@@ -177,12 +177,15 @@ impl Catalog {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
                 let fresh = self.registry.refresh_bucket(bucket).await?;
-                let is_subscribed = !fresh.settings.subscriptions.is_empty()
+                let is_subscribed = fresh.settings.records_changes()
                     && !is_planted(Mutation::BlindWriteWhenSubscribed);
                 if row.table == TableId::Objects
                     && (fresh.versioning != bucket.versioning || is_subscribed)
                 {
                     return Err(CatalogError::BucketChanging);
+                }
+                if row.table == TableId::Uploads {
+                    super::site_access::check_client_write(&fresh)?;
                 }
                 Ok(self.coordinator.write(row, write(&fresh)?).await?)
             }

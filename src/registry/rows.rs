@@ -76,9 +76,9 @@ impl Format for BucketRow {
     const NEWEST: u16 = 4;
 
     /// Returns a format number that older releases reject if they would drop a setting that every
-    /// write must obey: 3 for default encryption, and 4 for subscriptions.
+    /// write must obey: 3 for default encryption, and 4 for subscriptions and placements.
     fn number(&self) -> u16 {
-        if !self.settings.subscriptions.is_empty() {
+        if !self.settings.subscriptions.is_empty() || self.settings.placement.is_some() {
             4
         } else if self.settings.encryption.is_some() {
             3

@@ -188,7 +188,9 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        (bucket.level == Level::Strong && has_rules).then_some(bucket)
+        // The other sites receive the expirations from the home.
+        let is_home = bucket.settings.is_writable_home();
+        (bucket.level == Level::Strong && has_rules && is_home).then_some(bucket)
     }
 
     async fn expire_versions(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::catalog::site_access::check_client_write;
 use crate::catalog::body::BodySource;
 use crate::catalog::checksum::split_by_compatibility;
 use crate::catalog::condition::WriteCondition;
@@ -27,7 +28,7 @@ use super::bodies::SmallBodies;
 
 /// Returns whether an unconditional write may ignore the record that it replaces.
 fn allows_blind_writes(bucket: &BucketRecord) -> bool {
-    !bucket.is_versioned() && bucket.settings.subscriptions.is_empty()
+    !bucket.is_versioned() && !bucket.settings.records_changes()
 }
 
 impl Catalog {
@@ -167,6 +168,7 @@ impl Catalog {
         new: &RecordUpdate,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        check_client_write(bucket)?;
         let build = |bucket: &BucketRecord| ObjectRow {
             object: new.object.clone(),
             ..ObjectRow::last_write_wins(bucket)

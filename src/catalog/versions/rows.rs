@@ -82,7 +82,7 @@ impl Catalog {
         update: Arc<UpdateVersionFn>,
     ) -> Result<(), CatalogError> {
         let VersionChange { key, name, record, deleted } = change;
-        let recording = (!bucket.settings.subscriptions.is_empty()).then(|| {
+        let recording = bucket.settings.records_changes().then(|| {
             // The object record has the sequencer of the version's creation, or a later one.
             let latest = record.outbox().map_or(0, |outbox| outbox.sequencer);
             let floor = started_at.max(HybridTime(latest.saturating_add(1)));

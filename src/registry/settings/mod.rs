@@ -17,6 +17,7 @@ mod grants;
 pub mod lifecycle;
 mod logging;
 mod notification;
+mod placement;
 pub mod policy;
 mod quota;
 mod rate_limits;
@@ -43,6 +44,7 @@ pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};
 pub use notification::NotificationRule;
+pub use placement::{Freeze, Placement, PlacementMode, SiteAccess, Verification};
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
@@ -115,6 +117,13 @@ pub struct BucketSettings {
     /// change them.
     #[serde(skip_serializing_if = "Subscriptions::is_empty")]
     pub subscriptions: Subscriptions,
+    /// Sites that store the bucket, if the cluster belongs to a group of sites. A change must be
+    /// fenced, and must be followed by [`BucketSettings::apply_placement`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Box<Placement>>,
+    /// Writes that this site accepts. The value is derived from the placement, and is local.
+    #[serde(skip_serializing_if = "is_default")]
+    pub site_access: SiteAccess,
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
