@@ -50,6 +50,8 @@ mod federation;
 mod rate_limit;
 pub mod topology;
 
+pub mod bucket_replication;
+
 pub mod admin;
 pub mod console;
 mod iam;
