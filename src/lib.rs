@@ -51,6 +51,7 @@ mod rate_limit;
 pub mod topology;
 
 pub mod bucket_replication;
+pub mod events;
 
 pub mod admin;
 pub mod console;

@@ -15,6 +15,7 @@ use crate::audit::{self, Api};
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
 use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
+use crate::events::WatchHub;
 use crate::http::{Caller, Limits};
 use crate::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
 use crate::registry::iam::CallContext;
@@ -52,6 +53,8 @@ pub struct KvConfig {
 pub struct KvFrontend {
     shared: Arc<FrontendState>,
     limiter: RateLimiter,
+    /// The feed of changes, without which a read cannot wait.
+    watch_hub: Option<WatchHub>,
 }
 
 struct FrontendState {
@@ -84,7 +87,13 @@ impl KvFrontend {
         let limiter = RateLimiter::new(registry, clock.clone(), requests_max, catalog.bodies_max());
         let shared =
             FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
-        Self { shared: Arc::new(shared), limiter }
+        Self { shared: Arc::new(shared), limiter, watch_hub: None }
+    }
+
+    /// Returns this frontend with the hub that announces its writes and wakes its waiting reads.
+    #[must_use]
+    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
+        Self { watch_hub: Some(hub), ..self }
     }
 
     /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::blob::{BLOB_SERVICE, Blobs};
 use crate::catalog::Catalog;
+use crate::events::{WATCH_SERVICE, WatchHub};
 use crate::membership::{MEMBERSHIP_SERVICE, Membership};
 use crate::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
@@ -28,6 +29,7 @@ pub(super) struct RpcDispatcher {
     pub(super) repair: Arc<Repair>,
     pub(super) topology: Topology,
     pub(super) object_monitor: Arc<ObjectMonitor>,
+    pub(super) watch_hub: WatchHub,
     /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
     pub(super) large_calls: LargeCallServer,
@@ -50,6 +52,7 @@ impl Handler for RpcDispatcher {
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
+            WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }
     }

@@ -215,6 +215,7 @@ impl RunningNode {
 
     async fn stop(self) {
         tracing::info!("shutdown started; waiting for in-flight requests");
+        self.node.watch_hub.close();
         let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
@@ -538,7 +539,8 @@ async fn open_client_ports(
             entropy: Arc::clone(entropy),
         },
     )
-    .with_rate_limiter(rate_limiter);
+    .with_rate_limiter(rate_limiter)
+    .with_watch_hub(node.watch_hub.clone());
     let kv = proxies.unveil(move |request| {
         let frontend = frontend.clone();
         async move { frontend.handle(request).await }

@@ -13,6 +13,7 @@ use crate::catalog::{
 };
 use crate::causality::HybridTime;
 use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
+use crate::events::WatchHub;
 use crate::http::Tls;
 use crate::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
@@ -217,6 +218,8 @@ pub struct Node {
     pub(super) certificate: OnceLock<Tls>,
     /// The monitor that counts degraded, unreadable and lost objects.
     pub object_monitor: Arc<ObjectMonitor>,
+    /// The feed of changes for listeners and waiting reads.
+    pub watch_hub: WatchHub,
     /// The background workers.
     pub(super) workers: Workers,
 }
@@ -283,6 +286,7 @@ impl Node {
         topology.rely_on_reencoder(Arc::new(catalog.clone()));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
+            watch_hub: WatchHub::new(coordinator.clone()),
             membership,
             directory: registry,
             catalog,
@@ -312,6 +316,7 @@ impl Node {
             repair: Arc::clone(&self.repair),
             topology: self.topology.clone(),
             object_monitor: Arc::clone(&self.object_monitor),
+            watch_hub: self.watch_hub.clone(),
             large_calls: LargeCallServer::default(),
         }
     }

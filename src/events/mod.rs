@@ -1,0 +1,8 @@
+//! Events about changes to buckets: the live feed for listeners, and notifications to targets.
+
+mod watch;
+
+pub use watch::{
+    Change, EventDetail, Feed, KeySelector, Notice, Topic, WATCH_SERVICE, Watch, WatchError,
+    WatchHub,
+};
