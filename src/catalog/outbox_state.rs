@@ -29,16 +29,7 @@ pub(super) static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-/// The treatment of writes while a target has reached its limit of pending events.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum OverflowPolicy {
-    /// Writes that would cause an event are rejected with `SlowDown`.
-    #[default]
-    Block,
-    /// Writes succeed, and their events are discarded and counted.
-    Drop,
-}
+pub use crate::registry::OverflowPolicy;
 
 /// The pending changes of one subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

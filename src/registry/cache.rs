@@ -17,6 +17,7 @@ use crate::replication::{
 use crate::store::Rows;
 use crate::types::BucketId;
 
+use super::documents::{DocumentIndex, is_document_row};
 use super::iam::{IdentityIndex, is_account_row};
 use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
@@ -65,6 +66,7 @@ pub struct RegistryCache {
     tables: RwLock<Tables>,
     secrets: SecretBox,
     identities: IdentityIndex,
+    documents: DocumentIndex,
 }
 
 impl RegistryCache {
@@ -84,11 +86,16 @@ impl RegistryCache {
 
     /// Creates an empty view.
     pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
-        Arc::new(Self { tables: RwLock::default(), secrets, identities: IdentityIndex::default() })
+        let (tables, identities, documents) = <_>::default();
+        Arc::new(Self { tables, secrets, identities, documents })
     }
 
     pub(super) fn secrets(&self) -> &SecretBox {
         &self.secrets
+    }
+
+    pub(super) const fn documents(&self) -> &DocumentIndex {
+        &self.documents
     }
 
     pub(super) const fn identities(&self) -> &IdentityIndex {
@@ -158,8 +165,9 @@ impl RegistryCache {
         }
         let id = row.access_key_id.clone();
         let mut decrypted = self.secrets.open(&id, &row.sealed_secret);
-        if is_account_row(&id) {
-            // The identity index has the contents.
+        self.documents.apply(&row, decrypted.as_deref().ok());
+        if is_account_row(&id) || is_document_row(&id) {
+            // The identity index or the document index has the contents.
             decrypted = decrypted.map(|_| String::new());
         }
         if let Err(error) = &decrypted

@@ -17,6 +17,7 @@ mod cache;
 mod changes;
 mod credentials;
 mod deletion;
+mod documents;
 mod error;
 mod exchange;
 mod fencing;
@@ -37,6 +38,7 @@ mod service;
 pub mod settings;
 mod shards;
 mod subscriptions;
+mod targets;
 
 pub use buckets::CreateBucket;
 pub use cache::RegistryCache;
@@ -56,6 +58,10 @@ pub use root::RootChange;
 pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;
+pub use targets::{
+    ALLOW_ACCOUNT_PREFIX, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl, OverflowPolicy, PayloadFormat,
+    Protocol, RemoteBucket, Target, TargetError, TargetKind, TargetUrl, parse_target_arn,
+};
 
 pub(crate) use changes::call_peer;
 pub(crate) use named_keys::is_named_key_id as is_named_key;
