@@ -271,8 +271,8 @@ mutations! {
     DeliverVoidDeletion = "deliver-void-deletion",
     /// A node discards the changes of a subscription that it does not know yet.
     DiscardUnknownSubscription = "discard-unknown-subscription",
-    /// A replica does not report overdue changes to the replica that delivers them.
-    OverdueRowsUnreported = "overdue-rows-unreported",
+    /// A condition in a shared Paxos round does not see the earlier writes of that round.
+    BatchIgnoresEarlierWrites = "batch-ignores-earlier-writes",
 }
 
 #[cfg(not(feature = "mutations"))]

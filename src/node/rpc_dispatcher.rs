@@ -15,7 +15,7 @@ use crate::net::{
 };
 use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use crate::registry::REGISTRY_SERVICE;
-use crate::replication::{
+use crate::replication::{TURN_SERVICE, 
     COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair,
 };
 use crate::topology::{TOPOLOGY_SERVICE, Topology};
@@ -47,6 +47,7 @@ impl Handler for RpcDispatcher {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
             REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
+            TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
             REGISTRY_SERVICE => self.catalog.serve(request).await.map(inline_response),
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),

@@ -46,7 +46,7 @@ mod replica;
 pub(crate) use paxos::VOTER_SYNC_AGE_MAX;
 pub use paxos::{
     ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
-    RowChange, RowDecision, RowToChange, max_registry_staleness,
+    RowChange, RowDecision, RowToChange, TURN_SERVICE, max_registry_staleness,
 };
 pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
 pub use quorum::message::COORDINATE_SERVICE;
