@@ -17,6 +17,7 @@ pub const POINTS: &[&str] = &[
     "body stored, object record not written",
     "bucket fenced, not yet deleted",
     "catch-up recorded but not reported",
+    "change delivered, not acknowledged",
     "compaction copies synced but index rows not yet moved",
     "completion recorded, object not created",
     "data stored in a new class, record not updated",
@@ -29,6 +30,7 @@ pub const POINTS: &[&str] = &[
     "leaves recomputed after a split, still marked as stale",
     "object created conditionally, upload not marked",
     "object created, upload not marked",
+    "overflow row stored, object record not trimmed",
     "pack referenced by some of its members",
     "pack stored, records not changed",
     "partition verified, tombstones not purged yet",
@@ -67,6 +69,7 @@ pub const MARKS: &[&str] = &[
     "a fragment is decoded from other fragments",
     "a fragment is dropped because a replica has the same one",
     "a fully replicated table is read in full",
+    "a gateway waits for its turn",
     "a hint is delivered",
     "a hinted row is retained for another replica",
     "a joining node waits until registry changes in flight are committed",
@@ -122,7 +125,9 @@ pub const MARKS: &[&str] = &[
     "an older version becomes current again",
     "an orphan is found",
     "diverged replicas delay the fence",
+    "operations share a Paxos round",
     "promises of keys without a record were purged",
+    "the dispatcher reads overflow rows",
     "tombstones were purged",
 ];
 

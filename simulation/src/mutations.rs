@@ -709,6 +709,78 @@ pub const TABLE: &[Entry] = &[
         1,
         "a revoked token is accepted",
     ),
+    test(
+        Mutation::OverwriteDropsOutbox,
+        ("strong", "outbox::deletion_is_not_purged_before_it_is_delivered"),
+        1,
+        "the event of an overwritten write is lost",
+    ),
+    test(
+        Mutation::BlindWriteWhenSubscribed,
+        ("strong", "outbox::gateway_with_an_outdated_bucket_record_causes_an_event"),
+        1,
+        "a write has no event",
+    ),
+    test(
+        Mutation::DeliverUndecided,
+        ("strong", "outbox::write_that_only_an_isolated_replica_accepted_has_no_event"),
+        1,
+        "a write that never happened has an event",
+    ),
+    test(
+        Mutation::AcknowledgeUndelivered,
+        ("strong", "outbox::acknowledgement_does_not_change_the_modification_time"),
+        1,
+        "an event is lost while its target is down",
+    ),
+    test(
+        Mutation::AcknowledgeAllEntries,
+        (LIBRARY, "catalog::rows::outbox::tests::acknowledgement_removes_only_what_was_delivered"),
+        1,
+        "the event of a concurrent write is lost",
+    ),
+    test(
+        Mutation::AcknowledgementIsWrite,
+        ("strong", "outbox::acknowledgement_does_not_change_the_modification_time"),
+        1,
+        "Last-Modified changes when an event is delivered",
+    ),
+    test(
+        Mutation::SequencerFromClock,
+        (LIBRARY, "catalog::rows::outbox::tests::slow_clock_does_not_lower_the_sequencer"),
+        1,
+        "a later write has a lower sequencer",
+    ),
+    test(
+        Mutation::PurgePendingDeletion,
+        ("strong", "outbox::deletion_is_not_purged_before_it_is_delivered"),
+        1,
+        "the events of a deleted key are lost",
+    ),
+    test(
+        Mutation::OverflowNotStored,
+        ("strong", "outbox::hot_key_keeps_every_event_in_order_while_the_target_is_down"),
+        1,
+        "events of a hot key are lost",
+    ),
+    test(
+        Mutation::DeliverVoidDeletion,
+        ("strong", "outbox::void_deletion_of_a_version_has_no_event"),
+        1,
+        "an existing version is reported as deleted",
+    ),
+    test(
+        Mutation::DiscardUnknownSubscription,
+        (LIBRARY, "catalog::dispatch::census::tests::lane_waits_for_the_epoch_of_its_subscription"),
+        1,
+        "the events of a new subscription are discarded",
+    ),
+    test(
+        Mutation::BatchIgnoresEarlierWrites,
+        ("strong", "contention::contended_register_loses_no_increment_and_fails_no_request"),
+        1,
+        "two compare-and-swaps of one value succeed",
+    ),
 ];
 
 /// Formats the list of planted bugs: the effect of each bug, the check that detects it, and the

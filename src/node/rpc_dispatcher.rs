@@ -15,8 +15,8 @@ use crate::net::{
 };
 use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use crate::registry::REGISTRY_SERVICE;
-use crate::replication::{TURN_SERVICE, 
-    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair,
+use crate::replication::{
+    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
 };
 use crate::topology::{TOPOLOGY_SERVICE, Topology};
 

@@ -5,6 +5,7 @@
 //! [`ALL`].
 
 pub mod buckets;
+pub mod events;
 pub mod healing;
 pub mod health;
 pub mod members;
@@ -141,6 +142,18 @@ pub const ALL: &[Scenario] = &[
         about: "clients race on the key-value entries and object versions of a strong bucket",
         draw: strong::values::generate_plan,
         run: strong::values::run,
+    },
+    Scenario {
+        name: "events",
+        about: "every write to a subscribed bucket reaches two failing targets, and no other event does",
+        draw: events::generate_plan,
+        run: events::run,
+    },
+    Scenario {
+        name: "moved-events",
+        about: "like 'events', while members change or shards are split",
+        draw: events::generate_moving_plan,
+        run: events::run,
     },
     Scenario {
         name: "sloppy",

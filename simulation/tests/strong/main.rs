@@ -4,9 +4,11 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod changes;
+mod contention;
 mod corruption;
 mod harness;
 mod outages;
+mod outbox;
 mod races;
 mod registers;
 mod registry;

@@ -19,7 +19,7 @@ use crate::catalog::service::Catalog;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, UnixMillis, Worker};
 use crate::membership::{Gossip, Liveness, facts};
-use crate::registry::settings::Purpose;
+use crate::registry::settings::{Purpose, SubscriptionId};
 use crate::registry::{BucketRecord, call_peer};
 use crate::replication::{Level, ReplicaSet, ReplicationError, RowKey};
 use crate::ring::{Layout, Partition};
@@ -52,6 +52,16 @@ pub(super) const fn is_overdue(time: UnixMillis, now: UnixMillis) -> bool {
     now.0.abs_diff(time.0) >= OVERDUE_MILLIS
 }
 
+/// Returns whether the lane of a subscription may deliver or discard its changes.
+fn may_process(bucket: &BucketRecord, id: SubscriptionId) -> bool {
+    let is_known = match bucket.settings.subscriptions.get(id) {
+        Some(subscription) => subscription.purpose() != Purpose::Import,
+        // The subscription was removed, unless this node has yet to learn of it.
+        None => id.epoch() <= bucket.epoch || is_planted(Mutation::DiscardUnknownSubscription),
+    };
+    is_known && bucket.level == Level::Strong
+}
+
 /// The assignment of a bucket's rows to the nodes that deliver their changes.
 pub(super) struct Responsibility {
     pub(super) bucket: Arc<BucketRecord>,
@@ -69,19 +79,7 @@ impl Responsibility {
 
     /// Returns the assignment for a lane, or `None` if the lane must not process its rows now.
     pub(super) fn for_lane(catalog: &Catalog, lane: LaneId) -> Option<Self> {
-        Self::for_bucket(catalog, lane).filter(|it| it.may_process(lane))
-    }
-
-    fn may_process(&self, lane: LaneId) -> bool {
-        let is_known = match self.bucket.settings.subscriptions.get(lane.subscription) {
-            Some(subscription) => subscription.purpose() != Purpose::Import,
-            // The changes of a removed subscription are discarded.
-            None => {
-                lane.subscription.epoch() <= self.bucket.epoch
-                    || is_planted(Mutation::DiscardUnknownSubscription)
-            }
-        };
-        is_known && self.bucket.level == Level::Strong
+        Self::for_bucket(catalog, lane).filter(|it| may_process(&it.bucket, lane.subscription))
     }
 
     /// Returns the first replica of a row that appears to be up.
@@ -197,7 +195,7 @@ impl Census {
     fn schedule(&mut self, lanes: BTreeMap<LaneId, LaneCount>) {
         let (state, mut reports) = (&self.catalog.outbox, Vec::new());
         for (lane, count) in lanes {
-            if !count.responsibility.may_process(lane) {
+            if !may_process(&count.responsibility.bucket, lane.subscription) {
                 continue;
             }
             if count.has_overdue {
@@ -218,7 +216,7 @@ impl Census {
         if self.idle.values().any(|censuses| *censuses >= IDLE_CENSUSES) {
             state.lanes_changed.notify_one();
         }
-        if reports.is_empty() || is_planted(Mutation::OverdueRowsUnreported) {
+        if reports.is_empty() {
             return;
         }
         // An unresponsive peer must not delay the next census, which repeats a lost report.
@@ -315,4 +313,22 @@ fn by_target(backlogs: Vec<TargetBacklog>) -> Vec<TargetBacklog> {
         sum.error = sum.error.take().or(backlog.error);
     }
     sums.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BucketRecord, Level, Purpose, UnixMillis, may_process};
+    use crate::registry::settings::{SubscriptionRules, Subscriptions};
+
+    #[test]
+    fn lane_waits_for_the_epoch_of_its_subscription() {
+        let mut subscriptions = Subscriptions::default();
+        subscriptions.replace(Purpose::Site, vec![("b".to_owned(), SubscriptionRules::Site)]);
+        subscriptions.assign_ids(5, UnixMillis(0));
+        let id = subscriptions.find(Purpose::Site, "b").unwrap().id;
+        let without_it = |epoch| BucketRecord { epoch, ..BucketRecord::example(Level::Strong) };
+
+        assert!(!may_process(&without_it(4), id));
+        assert!(may_process(&without_it(6), id));
+    }
 }

@@ -283,6 +283,16 @@ mod tests {
     }
 
     #[test]
+    fn slow_clock_does_not_lower_the_sequencer() {
+        let mut outbox = Outbox::default();
+
+        assert_eq!(
+            [push(&mut outbox, 50), push(&mut outbox, 10), push(&mut outbox, 70)],
+            [50, 51, 70]
+        );
+    }
+
+    #[test]
     fn coalescing_keeps_the_oldest_change() {
         let mut outbox = Outbox::default();
         for floor in [10, 20, 30] {

@@ -105,7 +105,8 @@ impl RowChange for BatchChange {
         let (mut state, mut results) = (current.clone(), Vec::new());
         let mut decision = RowDecision::Mismatch;
         for (kind, ballot) in &self.operations {
-            let seen = if is_planted(Mutation::BatchIgnoresEarlierWrites) { current } else { &state };
+            let seen =
+                if is_planted(Mutation::BatchIgnoresEarlierWrites) { current } else { &state };
             let own = match kind {
                 OperationKind::Read | OperationKind::Renewed => {
                     results.push(Resolution::Read(state.clone()));
@@ -225,7 +226,8 @@ impl Coordinator {
             SHARED.inc_by(operations.len() as u64 - 1);
         }
         if operations.len() == 1 || operations.iter().all(is_read) {
-            let PaxosReceipt { resolution, served } = self.run_locked(row, shared, schedule).await?;
+            let PaxosReceipt { resolution, served } =
+                self.run_locked(row, shared, schedule).await?;
             return Ok((vec![resolution; operations.len()], served));
         }
         let mut kinds = Vec::with_capacity(operations.len());
@@ -240,7 +242,8 @@ impl Coordinator {
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let change = Arc::new(BatchChange { schema, operations: kinds, results: Mutex::default() });
         // Unconditional writes do not depend on the current value, so they need no prepare phase.
-        let is_blind = change.operations.iter().all(|(it, _)| matches!(it, OperationKind::Write(..)));
+        let is_blind =
+            change.operations.iter().all(|(it, _)| matches!(it, OperationKind::Write(..)));
         shared.wanted = match is_blind.then(|| change.apply(&RowContents::default())) {
             Some(RowDecision::Write(record, inline)) => OperationKind::Write(record, inline),
             _ => OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>),

@@ -409,7 +409,8 @@ impl ProposerDriver {
                 }) = &answer
                 {
                     self.observe_bucket_epoch((from, request), seen.era);
-                    if seen.node != self.coordinator.context.node && seen.era == self.operation.era {
+                    if seen.node != self.coordinator.context.node && seen.era == self.operation.era
+                    {
                         self.rival = Some(seen.node);
                     }
                 }

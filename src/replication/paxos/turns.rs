@@ -182,7 +182,8 @@ impl Coordinator {
         let timeout = self.timeouts.answer / WAIT_DIVISOR + self.timeouts.hedge;
         let deadline = deadline_in(&*self.context.clock, timeout);
         let request = Message::from(encode_message(&request).ok()?);
-        decode_message(&self.transport.call(node, TURN_SERVICE, request, deadline).await.ok()?.body).ok()
+        decode_message(&self.transport.call(node, TURN_SERVICE, request, deadline).await.ok()?.body)
+            .ok()
     }
 
     /// Handles a request about turns from a peer.
@@ -199,7 +200,9 @@ impl Coordinator {
     async fn handle_turn_request(&self, request: TurnRequest) -> TurnReply {
         match request {
             TurnRequest::Acquire { row, token } => return self.grant_turn(&row.key(), token).await,
-            TurnRequest::Release { token } => drop(self.paxos_state.turns.granted.lock().remove(&token)),
+            TurnRequest::Release { token } => {
+                drop(self.paxos_state.turns.granted.lock().remove(&token))
+            }
             TurnRequest::Contended { row } => self.mark_contended(&row.key()),
         }
         TurnReply::Done
