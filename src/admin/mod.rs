@@ -10,6 +10,7 @@
 //!    descriptions in `docs/openapi-admin.json`.
 
 mod api;
+mod bucket_owner;
 mod charts;
 mod control;
 mod disks;
@@ -37,6 +38,7 @@ pub use api::{
     GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
     KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
 };
+pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use control::ClusterControl;
 pub use disks::{DiskChange, DiskInfo, DisksReport};

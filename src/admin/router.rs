@@ -101,6 +101,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/keys", get(keys).post(create_key))
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
         .route("/v1/keys/{id}/rotate", post(rotate_key))
+        .merge(super::bucket_owner::routes())
         .merge(super::nodes::routes())
         .merge(super::rate_limits::routes())
         .merge(super::rebuild::routes())

@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use crate::admin::{
     BucketDetails, BucketInfo, BucketReport, BucketSummary, CreateBucketRequest, OPERATOR_OWNER_ID,
-    SetBucketRequest,
+    OwnerReport, SetBucketRequest, SetOwnerRequest,
 };
 use crate::client::encode_component;
 use crate::registry::settings::{
@@ -63,6 +63,14 @@ pub(super) enum BucketCommand {
         quota: QuotaArgs,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
+    },
+    /// Transfer a bucket to another account; the previous owner loses its access
+    SetOwner {
+        /// Bucket name
+        name: String,
+        /// Access key ID of the credential whose account will own the bucket
+        #[arg(value_name = "KEYID")]
+        owner: String,
     },
     /// Delete an empty bucket
     Delete {
@@ -168,6 +176,11 @@ pub(super) async fn run(
             let render = if level.is_some() { render_level_change } else { render_bucket };
             Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))
         }
+        BucketCommand::SetOwner { name, owner } => {
+            let request = SetOwnerRequest { access_key_id: owner };
+            let report: OwnerReport = admin.post(&(path(&name) + "/owner"), &request).await?;
+            Report::formatted(output, &report, render_owner)
+        }
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {
@@ -179,6 +192,12 @@ pub(super) async fn run(
 
 fn path(name: &str) -> String {
     format!("/v1/buckets/{}", encode_component(name))
+}
+
+fn render_owner(report: &OwnerReport) -> String {
+    let OwnerReport { bucket, owner_name, warnings, .. } = report;
+    let warnings: String = warnings.iter().map(|it| format!("Warning: {it}.\n")).collect();
+    format!("Bucket {bucket} now belongs to {}.\n{warnings}", owner_name.escape_debug())
 }
 
 fn render_buckets(buckets: &[BucketSummary]) -> String {

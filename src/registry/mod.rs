@@ -10,6 +10,7 @@
 //!    operator allows.
 
 mod access_logging;
+mod bucket_owner;
 mod bucket_settings;
 mod bucket_view;
 mod buckets;

@@ -225,6 +225,9 @@ fn bucket_operations() -> Vec<Operation> {
         )
         .body::<RateLimitsChange>()
         .returns::<BucketSummary>(),
+        op("post /v1/buckets/{name}/owner", "setBucketOwner", "Change a bucket's owner.")
+            .body::<crate::admin::SetOwnerRequest>()
+            .returns::<crate::admin::OwnerReport>(),
         op("delete /v1/buckets/{name}", "deleteBucket", "Delete an empty bucket."),
         op(
             "patch /v1/buckets/{name}/grants",
