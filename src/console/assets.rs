@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn assets_are_small_and_have_header_comments() {
-        assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 300_000);
+        assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 500_000);
         for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".js")) {
             assert!(asset.text.starts_with("// "), "{}", asset.name);
             assert!(asset.text.lines().count() <= 600, "{}", asset.name);

@@ -464,14 +464,15 @@ async fn listen(
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
-    let s3 = open_client_ports(&mut listeners, config, backends, certificate).await?;
+    let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes(
         Arc::clone(admin_backend) as Arc<_>,
         admin_backend.secrets.admin_token(token.reveal()),
     ));
-    let backends =
-        ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3, federation };
+    let (admin, admin_token, recorder) =
+        (Api::new(admin), token.reveal(), listeners.recorder.clone());
+    let backends = ConsoleBackends { admin, admin_token, s3, kv, recorder, federation };
     let ConsoleHandlers { with_admin, console_only } =
         console::handlers(config, &admin_backend.node, backends);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
@@ -484,14 +485,14 @@ async fn listen(
     Ok(listeners.servers)
 }
 
-/// Starts the listeners of the S3 and key-value APIs, and returns the S3 handler for the console to
+/// Starts the listeners of the S3 and key-value APIs, and returns their handlers for the console to
 /// call.
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
     (node, health, federation): (&Arc<Node>, Arc<dyn Health>, Arc<Federation>),
     certificate: Option<&Tls>,
-) -> anyhow::Result<Api> {
+) -> anyhow::Result<(Api, Api)> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let entropy = &node.seams.entropy;
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
@@ -547,7 +548,7 @@ async fn open_client_ports(
     });
     listeners.open("kv", config.kv.listen, None, kv.clone()).await?;
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {
-        listeners.open("kv.tls", address, Some(tls.clone()), kv).await?;
+        listeners.open("kv.tls", address, Some(tls.clone()), kv.clone()).await?;
     }
-    Ok(Api::new(s3))
+    Ok((Api::new(s3), Api::new(kv)))
 }

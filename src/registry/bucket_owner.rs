@@ -24,7 +24,8 @@ fn transferred(row: BucketRow, owner: &OwnerId) -> BucketRow {
     settings.grants.remove(owner);
     settings.grants.remove(&row.owner);
     let entries = settings.acl.iter_mut().flat_map(|acl| &mut acl.0);
-    for (grantee, _) in entries.filter(|(it, _)| matches!(it, Grantee::User(id) if *id == row.owner))
+    for (grantee, _) in
+        entries.filter(|(it, _)| matches!(it, Grantee::User(id) if *id == row.owner))
     {
         *grantee = Grantee::User(owner.clone());
     }
