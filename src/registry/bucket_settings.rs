@@ -139,6 +139,11 @@ impl Registry {
                         .to_owned();
                 Err(RegistryError::Refused { reason })
             }
+            _ if versioning == Versioning::Suspended && row.settings.is_active_active() => {
+                let reason = "versioning cannot be suspended in an active-active bucket; first \
+                              run 'quorate bucket set NAME --mode follow'";
+                Err(RegistryError::Refused { reason: reason.to_owned() })
+            }
             Level::Strong => Ok(BucketRow { versioning, ..row.clone() }),
             level => Err(RegistryError::Unversionable { level }),
         };

@@ -42,6 +42,7 @@ use crate::catalog::write_context::WriteContext;
 use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
 use crate::registry::BucketRecord;
 use crate::registry::settings::ChangeSource;
+use crate::registry::settings::SiteAccess;
 use crate::registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
@@ -188,9 +189,8 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        // The other sites receive the expirations from the home.
-        let is_home = bucket.settings.is_writable_home();
-        (bucket.level == Level::Strong && has_rules && is_home).then_some(bucket)
+        let is_writable = bucket.settings.site_access == SiteAccess::Writable;
+        (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
     async fn expire_versions(
@@ -203,7 +203,9 @@ impl GarbageCollector {
         let mut request = ListVersions { prefix, max: PAGE_ENTRIES, ..ListVersions::default() };
         let mut ranker = VersionRanker::default();
         loop {
-            let Some(bucket) = self.bucket_with_rules(bucket.id) else { return Ok(()) };
+            // The other sites receive the expirations from the home.
+            let current = self.bucket_with_rules(bucket.id).filter(|it| it.settings.is_home());
+            let Some(bucket) = current else { return Ok(()) };
             let now = self.catalog.coordinator.site().time_of_day();
             let page = self.catalog.list_versions_in(&bucket, Some(segment), &request).await?;
             let mut ranked = Vec::new();

@@ -31,6 +31,7 @@ use crate::catalog::records::{
 use crate::catalog::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
 use crate::catalog::service::ReplicationParams;
+use crate::catalog::site_access::check_client_write;
 use crate::catalog::versions::CLOCK_SKEW_MAX;
 use crate::causality::HybridTime;
 use crate::cipher::{Salt, WrappingKey};
@@ -97,6 +98,7 @@ impl Uploads<'_> {
         key: Key,
         object: NewObject,
     ) -> Result<(UploadId, ServiceLevel), CatalogError> {
+        check_client_write(bucket)?;
         let context = self.catalog.coordinator.site();
         let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by

@@ -81,10 +81,11 @@ pub struct Placement {
     /// The former homes that were failed over and may have undelivered changes, with the time of
     /// the failover. They serve no requests, and receive no changes until they have sent their own.
     pub failed: BTreeMap<String, UnixMillis>,
+    /// The copies that are being removed. They serve no requests and receive no changes, but they
+    /// still deliver their own.
+    pub leaving: BTreeSet<String>,
     /// The former copies that are still deleting their objects.
     pub dropping: BTreeSet<String>,
-    /// The site that an unfinished move removes after it has switched the home.
-    pub moving_from: Option<String>,
     /// The results of comparisons, by copy.
     pub verified: BTreeMap<String, Verification>,
 }
@@ -123,7 +124,14 @@ impl Placement {
     /// Returns whether `site` has a copy that is complete, apart from the replication lag.
     #[must_use]
     pub fn has_usable_copy(&self, site: &str) -> bool {
-        self.copies.contains(site) && !self.filling.contains(site) && !self.failed.contains_key(site)
+        self.can_take_over(site) && !self.failed.contains_key(site)
+    }
+
+    /// Returns whether `site` serves reads from its own data.
+    #[must_use]
+    pub fn is_readable_at(&self, site: &str) -> bool {
+        let allows_copies = self.stale_reads || self.mode == PlacementMode::Active;
+        self.home == site || (allows_copies && self.has_usable_copy(site))
     }
 
     /// Returns the writes that `site` accepts.
@@ -147,7 +155,8 @@ impl BucketSettings {
         let placement = self.placement.as_deref();
         self.site_access = placement.map_or(SiteAccess::Writable, |it| it.access_of(local));
         let sites = placement.filter(|it| it.is_stored_at(local)).into_iter();
-        let others = sites.flat_map(Placement::sites).filter(|site| *site != local);
+        let staying = sites.flat_map(|it| it.sites().filter(|site| !it.leaving.contains(*site)));
+        let others = staying.filter(|site| *site != local);
         let others: BTreeSet<String> = others.map(str::to_owned).collect();
         let wanted = others.into_iter().map(|site| (site, SubscriptionRules::Site));
         self.subscriptions.replace(Purpose::Site, wanted.collect());
@@ -179,13 +188,31 @@ impl BucketSettings {
         }
     }
 
+    /// Returns whether the local site is the home, which every bucket without a placement has. The
+    /// home is the only site that stores the bucket and has no subscription to the home.
+    #[must_use]
+    pub fn is_home(&self) -> bool {
+        let is_copy = |it: &Placement| self.subscriptions.find(Purpose::Site, &it.home).is_some();
+        self.site_access != SiteAccess::Absent && !self.placement.as_deref().is_some_and(is_copy)
+    }
+
     /// Returns whether the local site runs the background jobs that change objects for all sites,
-    /// such as lifecycle rules. `Purpose::Site` never subscribes the local site, so the home is the
-    /// only writable site without a subscription to the home.
+    /// such as lifecycle rules.
     #[must_use]
     pub fn is_writable_home(&self) -> bool {
-        let is_copy = |it: &Placement| self.subscriptions.find(Purpose::Site, &it.home).is_some();
-        self.site_access == SiteAccess::Writable && !self.placement.as_deref().is_some_and(is_copy)
+        self.site_access == SiteAccess::Writable && self.is_home()
+    }
+
+    /// Returns whether other sites store the bucket too.
+    #[must_use]
+    pub fn has_site_copies(&self) -> bool {
+        self.placement.as_deref().is_some_and(|it| !it.copies.is_empty())
+    }
+
+    /// Returns whether several sites accept the bucket's writes.
+    #[must_use]
+    pub fn is_active_active(&self) -> bool {
+        self.placement.as_deref().is_some_and(|it| it.mode == PlacementMode::Active)
     }
 }
 
