@@ -24,6 +24,11 @@ static REJECTED_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
+/// A response extension for a stream that is mostly idle and has a limit of its own. Such a response
+/// counts as small, so that it does not hold a request slot.
+#[derive(Clone, Copy, Debug)]
+pub struct LongLived;
+
 /// The pool from which a request takes its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlotClass {
@@ -88,6 +93,7 @@ impl RequestLimiter {
 
 fn is_small(response: &Response<Body>) -> bool {
     response_length(response).is_some_and(|bytes| bytes <= SMALL_BYTES_MAX)
+        || response.extensions().get::<LongLived>().is_some()
 }
 
 /// Returns the length of a response body in bytes, if it is known in advance.

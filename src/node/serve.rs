@@ -512,7 +512,8 @@ async fn open_client_ports(
             requests_max: listeners.limits.requests_max,
             bodies_max: max_concurrent_bodies(config),
         },
-    );
+    )
+    .with_watch_hub(node.watch_hub.clone());
     let rate_limiter = frontend.rate_limiter();
     super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
     let iam = IamFrontend::new(

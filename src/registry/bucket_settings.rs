@@ -57,6 +57,12 @@ impl Registry {
         {
             self.require_identity_support("policies that name users, roles or account numbers")?;
         }
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
+            &change
+            && policy.text().to_ascii_lowercase().contains("s3:listen")
+        {
+            self.require_outbox_support("policies that name s3:ListenBucketNotification")?;
+        }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }

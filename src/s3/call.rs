@@ -1,10 +1,12 @@
 //! The context that every operation handler receives.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::auth::Authenticator;
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
+use crate::events::WatchHub;
+use crate::http::Caller as Peer;
 use crate::rate_limit::RateLimiter;
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::Level;
@@ -43,6 +45,8 @@ pub(crate) struct FrontendState {
     pub(crate) admission: Admission,
     /// The rate limits of accounts and buckets.
     pub(crate) limiter: RateLimiter,
+    /// The feed of changes, without which clients cannot listen.
+    pub(crate) watch_hub: OnceLock<WatchHub>,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.
@@ -53,6 +57,8 @@ pub(crate) struct Call {
     pub(crate) request: Arc<Request>,
     /// The sender of the request.
     pub(crate) caller: Caller,
+    /// The client's address and transport security.
+    pub(crate) peer: Option<Peer>,
     /// The result of authorization.
     pub(crate) access: Access,
     /// The IDs that the response reports.

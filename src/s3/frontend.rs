@@ -1,6 +1,6 @@
 //! The entry point of the S3 frontend, which turns one HTTP request into one HTTP response.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,6 +13,7 @@ use crate::audit;
 use crate::auth::{self, Authenticated, Authenticator, Payload};
 use crate::catalog::{Catalog, CatalogError};
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
+use crate::events::WatchHub;
 use crate::http::Caller as Peer;
 use crate::rate_limit::{RateLimiter, is_throttled};
 use crate::registry::settings::Right;
@@ -27,7 +28,6 @@ use super::body::{BodyExpectations, BodyKind, UnreadBody};
 use super::call::{Call, FrontendState};
 use super::dates;
 use super::endpoints::health::{self, Health};
-use super::endpoints::unsupported_apis;
 use super::endpoints::welcome::{self, ConsolePorts};
 use super::error::{Code, S3Error};
 use super::features::cors;
@@ -96,8 +96,17 @@ impl S3Frontend {
             clock: config.clock,
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
+            watch_hub: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns this frontend with the hub that announces its operations and serves its listeners.
+    /// Only the first call has an effect.
+    #[must_use]
+    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
+        self.shared.watch_hub.get_or_init(|| hub);
+        self
     }
 
     /// Returns the rate limiter, so that the node's other APIs can share it.
@@ -201,7 +210,6 @@ impl S3Frontend {
             let page = welcome::page(&request, peer, self.shared.console);
             return Ok(Dispatch::Responded("Welcome", page));
         }
-        unsupported_apis::reject_event_subscription(&request)?;
         match form::decoder(&request) {
             Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
             None => self.admit(request, peer, ids),
@@ -354,7 +362,7 @@ impl S3Frontend {
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
-        let call = Call { shared, request, caller, access, ids, permit, catalog: None };
+        let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };
         let call = call.with_write_context(&operation, peer);
         Ok(Admitted { operation, call, payload, expectations, form: None, deferred_charge })
     }

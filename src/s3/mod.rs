@@ -33,6 +33,7 @@
 mod access;
 mod access_log;
 mod admission;
+mod announce;
 mod audit_notes;
 mod body;
 mod call;

@@ -146,6 +146,10 @@ operations! {
     ListObjectVersions(list_versions);
     /// GET /bucket?uploads
     ListMultipartUploads(list_uploads);
+    /// GET /bucket?events=
+    ListenBucketNotification(listen);
+    /// GET /?events=
+    ListenNotification(listen);
     /// POST /bucket?delete
     DeleteObjects(delete_objects);
     /// PUT /bucket/key

@@ -23,6 +23,8 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Static websites", &["website_"]),
     ("Key-value API", &["kv_"]),
     ("IAM and STS APIs", &["iam_"]),
+    ("Listeners and waiting reads", &["watch_"]),
+    ("Imports", &["import_"]),
     ("Rate limits", &["rate_limit_"]),
     ("Audit log and access logs", &["audit_", "access_log_"]),
     ("HTTP listeners", &["http_"]),

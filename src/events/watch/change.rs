@@ -74,16 +74,16 @@ pub struct EventDetail {
     pub name: String,
     /// The gateway's HLC time when the operation completed.
     pub time: u64,
-    /// The object's size in bytes, if the operation has one.
-    pub size: Option<u64>,
-    /// The object's ETag, without quotes.
-    pub etag: Option<String>,
-    /// The version ID that the response reported.
+    /// The owner ID of the bucket.
+    pub owner: String,
+    /// The object's size in bytes.
+    pub size: u64,
+    /// The object's ETag without quotes, or an empty string if the event has no object.
+    pub etag: String,
+    /// The version ID, if the bucket is versioned.
     pub version_id: Option<String>,
-    /// The object's content type.
-    pub content_type: Option<String>,
-    /// The object's user metadata, as header names and values.
-    pub metadata: Vec<(String, String)>,
+    /// The object's content type and user metadata, with lowercase names.
+    pub headers: Vec<(String, String)>,
     /// The sender of the request.
     pub requester: Requester,
 }
@@ -92,9 +92,8 @@ impl Change {
     /// Returns the approximate memory and encoded size of the change, in bytes.
     pub(super) fn weight(&self) -> usize {
         let detail = self.detail.as_deref().map_or(0, |detail| {
-            let metadata = detail.metadata.iter().map(|(name, value)| name.len() + value.len());
-            let content_type = detail.content_type.as_ref().map_or(0, String::len);
-            metadata.sum::<usize>() + content_type + detail.requester.user_agent.len()
+            let headers = detail.headers.iter().map(|(name, value)| 64 + name.len() + value.len());
+            headers.sum::<usize>() + detail.requester.user_agent.len()
         });
         CHANGE_OVERHEAD_BYTES + self.bucket.len() + self.key.len() + detail
     }

@@ -139,6 +139,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("GET", "/bucket"),
     ("GET", "/bucket?list-type=2"),
     ("GET", "/bucket?versions"),
+    ("GET", "/bucket?events=s3:ObjectCreated:*"),
+    ("GET", "/?events=s3:ObjectCreated:*"),
     ("GET", "/bucket?uploads"),
     ("POST", "/bucket?delete"),
     ("PUT", "/bucket/key"),

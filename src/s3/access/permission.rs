@@ -113,6 +113,7 @@ actions! {
     ListBucketMultipartUploads "ListBucketMultipartUploads" Bucket Read OfBucket(Permission::Read);
     ListBucketVersions "ListBucketVersions" Bucket Read OfBucket(Permission::Read);
     ListMultipartUploadParts "ListMultipartUploadParts" Key Write OfBucket(Permission::Write);
+    ListenBucketNotification "ListenBucketNotification" Bucket Read Neither;
     PutBucketAcl "PutBucketAcl" Bucket Owner OfBucket(Permission::WriteAcp);
     PutBucketCors "PutBucketCORS" Bucket Owner Neither;
     PutBucketLogging "PutBucketLogging" Bucket Owner Neither;
@@ -209,6 +210,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::ListBuckets(_) => return Requirement::Nothing,
         Operation::CreateBucket(_) => return Requirement::Signature,
         Operation::DeleteObjects(_) => return Requirement::PermissionOnKeys(Action::DeleteObject),
+        Operation::ListenNotification(_) => return Requirement::Signature,
+        Operation::ListenBucketNotification(_) => Action::ListenBucketNotification,
         Operation::HeadBucket(_) => Action::ListBucket,
         Operation::ListObjects(_) | Operation::ListObjectsV2(_) => Action::ListBucket,
         Operation::DeleteBucket(_) => Action::DeleteBucket,

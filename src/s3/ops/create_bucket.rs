@@ -110,7 +110,7 @@ impl CreateBucket {
             settings: Arc::clone(settings),
         };
         match call.registry().create_bucket(requested).await {
-            Ok(_) => {}
+            Ok(_) => call.announce_bucket(super::listen::BUCKET_CREATED, &call.caller.writer()),
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
             Err(RegistryError::BucketOwned) if !same_access_and_tags(&call, name, settings) => {

@@ -20,6 +20,7 @@ impl DeleteBucket {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.catalog().await_deliveries(call.bucket()?).await?;
         call.registry().delete_bucket(call.bucket()?).await?;
+        call.announce_bucket(super::listen::BUCKET_REMOVED, &call.bucket()?.owner);
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

@@ -177,7 +177,9 @@ async fn try_delete(call: &Call, entry: &DeleteEntry) -> Result<DeletionResult, 
     let bucket = call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref())?;
     let (condition, version) = (&entry.condition, entry.version);
     call.access.check_condition(call.catalog(), &key, condition, version).await?;
-    Ok(call.catalog().delete_object(bucket, &key, deletion).await?)
+    let removal = call.catalog().delete_object(bucket, &key, deletion).await?;
+    call.announce_deletion(&entry.key, version, &removal);
+    Ok(removal)
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<(Vec<DeleteEntry>, bool), S3Error> {

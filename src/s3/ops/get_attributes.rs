@@ -84,6 +84,7 @@ impl GetObjectAttributes {
         if wants("ObjectSize") {
             xml.value("ObjectSize", record.size);
         }
+        call.announce_read("Attributes", &record);
         let mut reply = reply::xml(xml);
         reply::last_modified(&mut reply, record.modified);
         version::add_header(&mut reply, &record);

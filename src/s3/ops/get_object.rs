@@ -109,6 +109,7 @@ impl GetObject {
                 None => body,
             };
         }
+        call.announce_read("Get", &reader.head);
         Ok(reply)
     }
 

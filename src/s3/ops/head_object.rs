@@ -31,6 +31,7 @@ impl HeadObject {
         .await?;
         let (mut reply, _) = self.0.response_headers(&call, &record)?;
         reply::served(&mut reply, served);
+        call.announce_read("Head", &record);
         Ok(reply)
     }
 }

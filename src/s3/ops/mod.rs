@@ -36,6 +36,7 @@ pub(crate) mod list_objects_v2;
 pub(crate) mod list_parts;
 pub(crate) mod list_uploads;
 pub(crate) mod list_versions;
+pub(crate) mod listen;
 pub(crate) mod listing;
 pub(crate) mod lock_configuration;
 pub(super) mod lock_headers;

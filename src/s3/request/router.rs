@@ -50,6 +50,8 @@ pub(crate) enum Route {
     ListObjectsV2,
     ListObjectVersions,
     ListMultipartUploads,
+    ListenBucketNotification,
+    ListenNotification,
     DeleteObjects,
     PutObject,
     CopyObject,
@@ -185,6 +187,9 @@ const MAY_BE_EMPTY: [&str; 17] = [
 
 /// Returns the route of `request`.
 pub(crate) fn route(request: &Request) -> Route {
+    if request.key.is_none() && request.method == "GET" && request.query.has("events") {
+        return listen_route(request);
+    }
     let Ok(sub) = sub_resource(request) else { return Route::Unsupported };
     let method = request.method.as_str();
     match (&request.bucket, &request.key) {
@@ -192,6 +197,15 @@ pub(crate) fn route(request: &Request) -> Route {
         (None, _) => Route::NotAllowed,
         (Some(_), None) => bucket_route(request, method, sub),
         (Some(_), Some(_)) => object_route(request, method, sub),
+    }
+}
+
+/// Routes a request for a stream of events. MinIO's clients send its filters even if they are empty.
+fn listen_route(request: &Request) -> Route {
+    match SUB_RESOURCES.iter().any(|name| request.query.has(name)) {
+        true => Route::Unsupported,
+        false if request.bucket.is_some() => Route::ListenBucketNotification,
+        false => Route::ListenNotification,
     }
 }
 
