@@ -2,3 +2,8 @@
 //!
 //! The outbox in `catalog/` records each change together with the write, and its dispatcher calls
 //! this module to apply the change at the destination.
+
+mod backfill;
+mod metrics;
+
+pub use backfill::{BackfillProgress, backfill_worker};

@@ -22,6 +22,7 @@ mod classes;
 mod compat;
 mod condition;
 mod contents;
+mod delivery_state;
 mod dispatch;
 mod encoding_policy;
 mod encryption;
@@ -70,6 +71,7 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};
 pub use condition::{ExpectedAttributes, WriteCondition};
 pub use contents::BucketContents;
+pub use delivery_state::{DeliveryState, ReplicationStatus};
 pub use dispatch::{
     BacklogLimit, BacklogReport, Delivery, DeliveryError, DeliveryRequest, PendingKey,
 };

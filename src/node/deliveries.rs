@@ -39,5 +39,6 @@ impl Node {
 /// Creates the production deliveries of a node, and starts its dispatcher.
 pub(super) fn start(node: &Arc<Node>) {
     let deliveries = Deliveries::default();
+    node.workers.start([crate::bucket_replication::backfill_worker(node.catalog.clone())]);
     node.start_dispatcher(Arc::new(deliveries));
 }

@@ -139,6 +139,11 @@ impl Registry {
                               versioning state cannot be changed.";
                 Err(RegistryError::Lockless { reason: reason.to_owned() })
             }
+            _ if versioning == Versioning::Suspended && row.settings.subscriptions.has_copies() => {
+                let reason = "Versioning cannot be suspended while the bucket has a replication \
+                              configuration or a copy at another site.";
+                Err(RegistryError::Lockless { reason: reason.to_owned() })
+            }
             Level::Strong if versioning.is_never() => {
                 let reason =
                     "versioning cannot be disabled once it was enabled; suspend it instead"

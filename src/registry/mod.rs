@@ -31,6 +31,7 @@ mod named_keys;
 mod rate_limits;
 mod records;
 mod replicated_tables;
+mod replication_rules;
 mod root;
 mod rows;
 mod secret_box;

@@ -70,8 +70,12 @@ operations! {
     DeleteBucket(delete_bucket);
     /// GET /bucket?location and similar read-only settings
     GetBucketSetting(bucket_settings);
-    /// DELETE /bucket?replication, which is an unsupported setting
-    DeleteBucketSetting(delete_setting);
+    /// GET /bucket?replication
+    GetBucketReplication(bucket_replication);
+    /// PUT /bucket?replication
+    PutBucketReplication(bucket_replication);
+    /// DELETE /bucket?replication
+    DeleteBucketReplication(bucket_replication);
     /// GET /bucket?acl
     GetBucketAcl(bucket_acl);
     /// PUT /bucket?acl

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
 use crate::blob::{Blobs, ExtentRef};
+use crate::catalog::delivery_state::DeliveryState;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
 use crate::catalog::records::ObjectRecord;
@@ -27,6 +28,8 @@ pub struct ObjectReader {
     pub head: ObjectRecord,
     /// The consistency level that the read achieved.
     pub served: ServiceLevel,
+    /// The pending and failed changes of the key.
+    pub delivery: DeliveryState,
     blobs: Blobs,
     n: usize,
     routing: Bytes,
@@ -50,8 +53,13 @@ impl Catalog {
     ) -> Result<ObjectReader, CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
         let record = found.to_record(key);
-        let FoundVersion { object: StoredObject { body: location, .. }, inline, served, .. } =
-            found;
+        let FoundVersion {
+            object: StoredObject { body: location, .. },
+            inline,
+            served,
+            delivery,
+            ..
+        } = found;
         if let BodyLocation::Inline { crc, .. } = location
             && !crc.matches(&inline)
         {
@@ -63,6 +71,7 @@ impl Catalog {
         Ok(ObjectReader {
             head: record,
             served,
+            delivery,
             blobs,
             n,
             routing: routing_of(bucket, key),
@@ -83,6 +92,20 @@ impl Catalog {
     ) -> Result<(ObjectRecord, ServiceLevel), CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
         Ok((found.to_record(key), found.served))
+    }
+
+    /// Works like [`Catalog::head_object`], and also returns the delivery state of the version.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Catalog::get_object`].
+    pub async fn head_with_delivery(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        version: Option<VersionId>,
+    ) -> Result<(ObjectRecord, ServiceLevel, DeliveryState), CatalogError> {
+        let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
+        Ok((found.to_record(key), found.served, found.delivery))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::catalog::delivery_state::DeliveryState;
 use crate::catalog::error::CatalogError;
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::row_keys::{object_name, object_row};
@@ -49,6 +50,7 @@ pub(in crate::catalog) struct FoundVersion {
     /// The inline data, if it was requested.
     pub(in crate::catalog) inline: Bytes,
     pub(in crate::catalog) served: ServiceLevel,
+    pub(in crate::catalog) delivery: DeliveryState,
     written: HybridTime,
     id: Option<VersionId>,
 }
@@ -107,7 +109,8 @@ impl Catalog {
                 return Err(CatalogError::DeleteMarker { version: id, modified, asked: requested });
             };
             let id = bucket.is_versioned().then_some(id);
-            return Ok(FoundVersion { object, inline, served: read.served, written, id });
+            let delivery = DeliveryState { outbox: current.outbox, is_current };
+            return Ok(FoundVersion { object, inline, served: read.served, delivery, written, id });
         }
         let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })

@@ -50,7 +50,7 @@ pub use placement_change::{PlacementChange, PlacementConflict};
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
-pub use replication::ReplicationRule;
+pub use replication::{ReplicationRule, ReplicationRuleForm};
 pub use subscriptions::{
     ChangeSource, ObjectChange, Purpose, Subscription, SubscriptionId, SubscriptionRules,
     Subscriptions,

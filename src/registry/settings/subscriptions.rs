@@ -206,6 +206,12 @@ impl Subscriptions {
         self.0.is_empty()
     }
 
+    /// Returns whether a replication target or another site stores a copy of the bucket.
+    #[must_use]
+    pub fn has_copies(&self) -> bool {
+        self.iter().any(|it| matches!(it.purpose(), Purpose::Replication | Purpose::Site))
+    }
+
     /// Iterates over all subscriptions.
     pub fn iter(&self) -> impl Iterator<Item = &Subscription> {
         self.0.iter()

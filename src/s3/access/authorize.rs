@@ -95,6 +95,12 @@ impl Permit {
         self.context.allows(self.action, ObjectState::Any)
     }
 
+    /// Returns whether the caller may perform `action` on every object whose key starts with
+    /// `prefix`, whatever its tags.
+    pub(crate) fn allows_prefix(&self, action: Action, prefix: &str) -> bool {
+        self.context.for_key(prefix, None).allows(action, ObjectState::AnyWithPrefix)
+    }
+
     /// Checks the permit's action against the settings of the object that was read.
     ///
     /// # Errors

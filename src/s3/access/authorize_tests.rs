@@ -107,6 +107,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("PUT", "/bucket?versioning"),
     ("GET", "/bucket?object-lock"),
     ("PUT", "/bucket?object-lock"),
+    ("GET", "/bucket?replication"),
+    ("PUT", "/bucket?replication"),
     ("DELETE", "/bucket?replication"),
     ("GET", "/bucket?website"),
     ("PUT", "/bucket?website"),

@@ -216,7 +216,10 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::ListObjects(_) | Operation::ListObjectsV2(_) => Action::ListBucket,
         Operation::DeleteBucket(_) => Action::DeleteBucket,
         Operation::GetBucketSetting(setting) => setting.action(),
-        Operation::DeleteBucketSetting(_) => Action::PutReplicationConfiguration,
+        Operation::GetBucketReplication(_) => Action::GetReplicationConfiguration,
+        Operation::PutBucketReplication(_) | Operation::DeleteBucketReplication(_) => {
+            Action::PutReplicationConfiguration
+        }
         Operation::GetBucketAcl(_) => Action::GetBucketAcl,
         Operation::PutBucketAcl(_) => Action::PutBucketAcl,
         Operation::GetBucketCors(_) => Action::GetBucketCors,

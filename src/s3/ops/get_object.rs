@@ -6,7 +6,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 
-use crate::catalog::{Checksum, ObjectReader, ObjectRecord};
+use crate::catalog::{Checksum, DeliveryState, ObjectReader, ObjectRecord};
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::caller::Caller;
 use crate::s3::access::permission::Action;
@@ -99,7 +99,7 @@ impl GetObject {
             &encryption::OBJECT_KEY_HEADERS,
         )
         .await?;
-        let (mut reply, range) = self.response_headers(&call, &reader.head)?;
+        let (mut reply, range) = self.response_headers(&call, &reader.head, &reader.delivery)?;
         reply::served(&mut reply, reader.served);
         if !range.is_empty() {
             let pacer = call.start_download(range.end - range.start)?;
@@ -121,6 +121,7 @@ impl GetObject {
         &self,
         call: &Call,
         record: &ObjectRecord,
+        delivery: &DeliveryState,
     ) -> Result<(Reply, Range<u64>), S3Error> {
         // An anonymous request must not override response headers. Otherwise, a link could make a
         // browser render a stored image as an HTML page.
@@ -165,6 +166,9 @@ impl GetObject {
             && let Some(expiration) = expiration(bucket, record)
         {
             reply::set(&mut reply, EXPIRATION_HEADER, &expiration);
+        }
+        if let Some(status) = delivery.status(bucket, record) {
+            reply::set(&mut reply, "x-amz-replication-status", status.name());
         }
         Ok((reply, start..end))
     }

@@ -12,7 +12,9 @@ pub(crate) enum Route {
     HeadBucket,
     DeleteBucket,
     GetBucketSetting,
-    DeleteBucketSetting,
+    GetBucketReplication,
+    PutBucketReplication,
+    DeleteBucketReplication,
     GetBucketAcl,
     PutBucketAcl,
     GetBucketCors,
@@ -127,7 +129,7 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
 ];
 
 /// Bucket settings that can be read but not configured.
-pub(crate) const BUCKET_SETTINGS: [&str; 9] = [
+pub(crate) const BUCKET_SETTINGS: [&str; 8] = [
     "accelerate",
     "analytics",
     "intelligent-tiering",
@@ -135,11 +137,8 @@ pub(crate) const BUCKET_SETTINGS: [&str; 9] = [
     "location",
     "metrics",
     "notification",
-    "replication",
     "requestPayment",
 ];
-/// The settings in [`BUCKET_SETTINGS`] that also accept a DELETE, which has no effect.
-pub(crate) const DELETABLE_SETTINGS: [&str; 1] = ["replication"];
 
 /// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
 ///
@@ -219,7 +218,6 @@ fn bucket_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("HEAD", None) => Route::HeadBucket,
         ("PUT", None) => Route::CreateBucket,
         ("DELETE", None) => Route::DeleteBucket,
-        ("DELETE", Some(sub)) if DELETABLE_SETTINGS.contains(&sub) => Route::DeleteBucketSetting,
         ("POST", Some("delete")) => Route::DeleteObjects,
         (_, Some(sub)) => setting_route(method, sub),
         ("POST", None) => Route::Unsupported,
@@ -253,6 +251,9 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("DELETE", "lifecycle") => Route::DeleteBucketLifecycle,
         ("GET", "logging") => Route::GetBucketLogging,
         ("PUT", "logging") => Route::PutBucketLogging,
+        ("GET", "replication") => Route::GetBucketReplication,
+        ("PUT", "replication") => Route::PutBucketReplication,
+        ("DELETE", "replication") => Route::DeleteBucketReplication,
         ("GET", "versioning") => Route::GetBucketVersioning,
         ("PUT", "versioning") => Route::PutBucketVersioning,
         ("GET", "object-lock") => Route::GetObjectLockConfiguration,
