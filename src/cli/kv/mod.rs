@@ -1,6 +1,9 @@
 //! The `quorate kv` command, which reads, writes, deletes and lists keys through the key-value API.
 
 mod client;
+mod export;
+mod import;
+mod records;
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
@@ -66,6 +69,10 @@ pub(super) enum KvCommand {
     },
     /// List keys in sorted order
     List(ListArgs),
+    /// Write the keys of a bucket as JSON Lines, with their content types, expiry and siblings
+    Export(export::ExportArgs),
+    /// Write the records of an export to a bucket
+    Import(import::ImportArgs),
 }
 
 #[derive(Args, Debug)]
@@ -183,6 +190,8 @@ pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Res
             let precondition = writes.context.as_deref().into();
             write(&key, (Method::DELETE, query), precondition, Bytes::new(), output).await
         }
+        KvCommand::Export(args) => export::run(&args, output).await,
+        KvCommand::Import(args) => import::run(&args, output).await,
         KvCommand::List(args) => list(&args, output).await,
     }
 }
