@@ -192,7 +192,7 @@ enum Command {
     /// Validate configuration files
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Benchmark the throughput and latency of any S3 endpoint
+    /// Benchmark the throughput and latency of any S3 endpoint or of the key-value API
     Bench(bench::BenchArgs),
     /// Test the consistency guarantees of any S3 endpoint (exit code 1 if a test fails)
     #[command(subcommand)]

@@ -172,7 +172,8 @@ impl Importer<'_> {
     }
 
     async fn write_batch(&mut self, batch: Vec<Pending>) -> anyhow::Result<()> {
-        let reads: Vec<Json> = batch.iter().map(|it| json!({ "op": "get", "key": it.key })).collect();
+        let reads: Vec<Json> =
+            batch.iter().map(|it| json!({ "op": "get", "key": it.key })).collect();
         let mut open = Vec::new();
         for (mut record, found) in batch.into_iter().zip(self.execute(&reads).await?) {
             match self.prepare(&mut record, &found)? {
@@ -205,9 +206,9 @@ impl Importer<'_> {
         (self.batch_keys, self.batch_bytes) = (BTreeSet::new(), 0);
         let (Some(first), Some(last)) = (batch.first(), batch.last()) else { return Ok(()) };
         let (first, last) = (first.line, last.line);
-        self.write_batch(batch).await.with_context(|| {
-            format!("the import stopped in the batch of lines {first} to {last}")
-        })
+        self.write_batch(batch)
+            .await
+            .with_context(|| format!("the import stopped in the batch of lines {first} to {last}"))
     }
 
     /// Parses a line, and returns its key and the writes that have not expired.

@@ -104,9 +104,10 @@ impl Record {
             return Err("a key must have 1 to 1,024 bytes".into());
         }
         match (self.merged_type, &self.value, self.values.as_slice()) {
-            (Some(kind), Some(value), []) => {
-                Ok(vec![Write { operation: update(&self.key, kind, value)?, expires: self.expires }])
-            }
+            (Some(kind), Some(value), []) => Ok(vec![Write {
+                operation: update(&self.key, kind, value)?,
+                expires: self.expires,
+            }]),
             (None, None, [_, ..]) if self.expires.is_none() => {
                 let mut siblings: Vec<&Sibling> = self.values.iter().collect();
                 siblings.sort_by_key(|sibling| sibling.merged_type.is_none());
