@@ -10,6 +10,7 @@
 pub mod call;
 pub mod content;
 pub mod counter;
+pub mod events;
 pub mod last_write;
 pub mod linearizable;
 pub mod listing;

@@ -198,7 +198,7 @@ impl FromStr for Workload {
     fn from_str(text: &str) -> Result<Self, UnknownName> {
         Ok(match text {
             "register" | "objects" | "delete-recreate" | "lww" | "list" | "multipart"
-            | "cas-register" | "creators" | "kv-register" => Self::Register,
+            | "cas-register" | "creators" | "kv-register" | "events" => Self::Register,
             "siblings" => Self::Siblings,
             "set" => Self::Set,
             "counter" => Self::Counter,

@@ -24,6 +24,7 @@ use std::time::Duration;
 use anyhow::bail;
 use futures_util::future::join_all;
 
+pub(crate) use cas_registers::KEY_PREFIX as REGISTER_PREFIX;
 pub use context::{RequestCounts, WorkloadContext};
 pub use worker::{Completion, KvRead, Target, Worker};
 
@@ -59,9 +60,11 @@ pub enum Workload {
     Versions,
     /// Reads, writes and deletes of objects that the nodes pack and repack.
     Packing,
+    /// The compare-and-swap register workload in a bucket whose events a webhook receives.
+    Events,
 }
 
-const NAMES: [(Workload, &str); 13] = [
+const NAMES: [(Workload, &str); 14] = [
     (Workload::Register, "register"),
     (Workload::CasRegister, "cas-register"),
     (Workload::Creators, "creators"),
@@ -75,6 +78,7 @@ const NAMES: [(Workload, &str); 13] = [
     (Workload::KvRegister, "kv-register"),
     (Workload::Versions, "versions"),
     (Workload::Packing, "packing"),
+    (Workload::Events, "events"),
 ];
 
 /// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
@@ -180,7 +184,7 @@ impl Workload {
             match self {
                 Self::Register => registers::step(&mut worker, node, 0).await,
                 Self::DeleteRecreate => registers::step(&mut worker, node, 25).await,
-                Self::CasRegister => cas_registers::step(&mut worker, node).await,
+                Self::CasRegister | Self::Events => cas_registers::step(&mut worker, node).await,
                 Self::Creators => creators::step(&mut worker, node).await,
                 Self::Counter => worker.counter_step(node).await,
                 Self::Lww => registers::step(&mut worker, node, 5).await,
@@ -214,7 +218,7 @@ impl Workload {
             Self::Register | Self::DeleteRecreate | Self::Lww => {
                 registers::read_all(worker, node).await;
             }
-            Self::CasRegister => cas_registers::read_all(worker, node).await,
+            Self::CasRegister | Self::Events => cas_registers::read_all(worker, node).await,
             Self::Creators => creators::read_all(worker, node).await,
             Self::Counter => worker.read_counters(node).await,
             Self::List => lists::read_all(worker, node).await,
