@@ -15,9 +15,16 @@ const PAGE_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self';
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types xml";
 
 /// Content Security Policy of the preview frame. The frame has an opaque origin, so it cannot read
-/// the session, and it has no network access.
+/// the session. It can load only the console's files, and recordings from the same node.
 const SANDBOX_CSP: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
-    style-src 'self'; img-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+    style-src 'self'; img-src blob:; media-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'self'";
+
+/// Content Security Policy of the frame around a PDF preview. Browsers do not show PDF files in
+/// sandboxed frames, so this frame embeds a `data:` document, which has an opaque origin and
+/// inherits this policy. Only that inner document receives the file.
+const PDF_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    frame-src data: blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 struct Asset {
     name: &'static str,
@@ -31,6 +38,7 @@ macro_rules! assets {
 }
 
 const ASSETS: &[Asset] = assets![
+    "access.js",
     "api.js",
     "bucket.js",
     "buckets.js",
@@ -42,9 +50,11 @@ const ASSETS: &[Asset] = assets![
     "credentials.js",
     "deletion.js",
     "dialog.js",
+    "disks.js",
     "documents.js",
     "dom.js",
     "editor.js",
+    "encryption.js",
     "format.js",
     "frame.js",
     "groups.js",
@@ -53,11 +63,15 @@ const ASSETS: &[Asset] = assets![
     "identity.js",
     "index.html",
     "integrity.js",
+    "kv.js",
     "layout.js",
     "main.js",
+    "object-actions.js",
     "object.js",
     "objects.js",
     "overview.js",
+    "pdf.html",
+    "pdf.js",
     "plots.js",
     "policies.js",
     "preview.js",
@@ -78,6 +92,8 @@ const ASSETS: &[Asset] = assets![
     "upload.js",
     "uploads.js",
     "users.js",
+    "value.js",
+    "values.js",
     "widgets.js",
     "xml.js",
 ];
@@ -104,9 +120,14 @@ pub(super) async fn serve(uri: Uri, headers: HeaderMap) -> Result<Response, Cons
     let name = name.unwrap_or("index.html");
     let asset = ASSETS.iter().find(|asset| asset.name == name);
     let asset = asset.ok_or_else(|| ConsoleError::PathNotFound(uri.path().to_owned()))?;
+    let policy = match name {
+        "sandbox.html" => SANDBOX_CSP,
+        "pdf.html" => PDF_CSP,
+        _ => PAGE_CSP,
+    };
     let response_headers = [
         ("content-type", content_type(name)),
-        ("content-security-policy", if name == "sandbox.html" { SANDBOX_CSP } else { PAGE_CSP }),
+        ("content-security-policy", policy),
         ("cache-control", "no-cache"),
         ("etag", ASSETS_ETAG.as_str()),
     ];
