@@ -170,14 +170,15 @@ impl Contents {
         }
     }
 
-    /// Names the entries. The first member is the report of skipped objects, which has no key.
+    /// Returns the named entries in reverse order. The archive ends with the report of omitted
+    /// objects, which has no key.
     fn into_members(mut self, prefix: &str) -> Vec<Member> {
         // The object that represents the folder itself would have an empty name.
         self.objects.retain(|object| object.key != prefix);
         let keys = self.objects.iter().map(|it| it.key.strip_prefix(prefix).unwrap_or(&it.key));
         let names = entry_names(keys.chain([archive_stream::REPORT_NAME]));
-        let report = SelectedObject { key: String::new(), version: None };
-        let members = self.objects.into_iter().chain([report]).zip(names);
+        self.objects.push(SelectedObject { key: String::new(), version: None });
+        let members = self.objects.into_iter().zip(names);
         members.map(|(it, name)| Member { key: it.key, version: it.version, name }).rev().collect()
     }
 }
