@@ -27,6 +27,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Imports", &["import_"]),
     ("Rate limits", &["rate_limit_"]),
     ("Audit log and access logs", &["audit_", "access_log_"]),
+    ("Outbox", &["outbox_"]),
     ("Bucket replication", &["replication_"]),
     ("HTTP listeners", &["http_"]),
     ("Node and background workers", &["started_", "memory_", "worker_"]),
