@@ -53,6 +53,8 @@ pub mod topology;
 pub mod bucket_replication;
 pub mod events;
 
+pub mod import;
+
 pub mod admin;
 pub mod console;
 mod iam;

@@ -75,6 +75,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         None
     }
 
+    /// Returns the component that imports buckets, or `None` if this node has none.
+    fn importer(&self) -> Option<std::sync::Arc<crate::import::Importer>> {
+        None
+    }
+
     /// Returns the server access logging setting of the bucket with this name.
     fn bucket_logging(&self, _name: &str) -> Option<AccessLogging> {
         None

@@ -18,6 +18,7 @@ mod encryption;
 mod error;
 mod iam_import;
 mod identity;
+mod imports;
 mod layout;
 mod model;
 mod nodes;
@@ -59,6 +60,7 @@ pub use identity::{
     SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
     UserInfo,
 };
+pub use imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 pub use layout::{CommitRequest, LayoutChange};
 pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,

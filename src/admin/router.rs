@@ -110,6 +110,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::secret::routes())
         .merge(super::iam_import::routes())
         .merge(super::identity::routes())
+        .merge(super::imports::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, require_token));

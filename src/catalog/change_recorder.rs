@@ -108,6 +108,9 @@ impl ChangeRecorder {
         let kind = match (effect, after) {
             (Effect::RecordedElsewhere(sequencer), _) => {
                 outbox.sequencer = outbox.sequencer.max(sequencer);
+                if after.is_none() && new.version_state.is_none() {
+                    self.retain_for_import(&mut outbox);
+                }
                 None
             }
             (Effect::Metadata, _) => self.metadata_kind(before, after),
@@ -156,6 +159,16 @@ impl ChangeRecorder {
         let (version, after) = (Some(version), new.object());
         self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion })?;
         Ok(outbox)
+    }
+
+    /// Records the deletion of a key's last version in its object record, which is the only row
+    /// that an import consults.
+    fn retain_for_import(&self, outbox: &mut Outbox) {
+        for import in self.settings.subscriptions.of(Purpose::Import) {
+            if outbox.pending(import.id).next().is_none() {
+                outbox.push(self.times, vec![import.id], ChangeSummary::bare(EventKind::Delete, None));
+            }
+        }
     }
 
     /// Counts the events that the committed write dropped.

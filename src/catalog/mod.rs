@@ -40,6 +40,8 @@ mod messages;
 mod object_keys;
 mod object_record;
 mod objects;
+mod origin;
+mod origin_listing;
 mod outbox_index;
 mod outbox_rows;
 mod outbox_state;
@@ -94,6 +96,10 @@ pub use objects::{
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
+pub use origin::{
+    Origin, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginRead, OriginReader, import_of,
+};
+pub use origin_listing::{ImportComparison, ImportState};
 pub use outbox_state::{OverflowPolicy, SubscriptionBacklog, TargetBacklog};
 pub use pack_state::{PackSettings, PackingStatus};
 pub use records::{
@@ -120,6 +126,7 @@ pub use write_context::{Requester, WriteContext};
 pub use write_hook::CatalogWriteHook;
 
 pub(crate) use key_generation::vault_key_version;
+pub(crate) use kms_attributes::{is_managed_key_id, key_name_of_id};
 pub(crate) use values::PartialRead;
 
 #[doc(hidden)]

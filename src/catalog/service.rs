@@ -1,6 +1,6 @@
 //! The [`Catalog`] type, and the row reads, writes and Paxos updates that its operations share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use super::error::CatalogError;
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
+use super::origin::Origin;
 use super::outbox_state::OutboxState;
 use super::pack_state::PackState;
 use super::quota_ledger::QuotaLedgers;
@@ -93,6 +94,8 @@ pub struct Catalog {
     pub(super) kms_keys: Arc<KmsKeyCache>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) outbox: Arc<OutboxState>,
+    /// The access to the origins of imports.
+    pub(super) origin: Arc<OnceLock<Weak<dyn Origin>>>,
     /// The circumstances of the writes through this handle, if the caller has described them.
     pub(super) context: Option<Arc<WriteContext>>,
 }

@@ -80,6 +80,7 @@ impl Catalog {
             kms_keys: Arc::default(),
             key_fences: Arc::clone(&write_hook.key_fences),
             outbox: Arc::clone(&write_hook.outbox),
+            origin: Arc::default(),
             context: None,
         }
     }

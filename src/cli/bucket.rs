@@ -72,6 +72,8 @@ pub(super) enum BucketCommand {
         #[arg(value_name = "KEYID")]
         owner: String,
     },
+    /// Import a bucket from another S3 endpoint while clients already use it
+    Import(super::bucket_import::ImportArgs),
     /// Delete an empty bucket
     Delete {
         /// Bucket name
@@ -181,6 +183,7 @@ pub(super) async fn run(
             let report: OwnerReport = admin.post(&(path(&name) + "/owner"), &request).await?;
             Report::formatted(output, &report, render_owner)
         }
+        BucketCommand::Import(args) => Box::pin(super::bucket_import::run(admin, args, output)).await,
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {

@@ -11,6 +11,7 @@
 
 mod bench;
 mod bucket;
+mod bucket_import;
 mod cancel;
 mod check;
 mod client;

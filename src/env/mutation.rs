@@ -271,6 +271,10 @@ mutations! {
     DeliverVoidDeletion = "deliver-void-deletion",
     /// A node discards the changes of a subscription that it does not know yet.
     DiscardUnknownSubscription = "discard-unknown-subscription",
+    /// An import stores the origin's object although a client has deleted the key.
+    ImportOverDeletion = "import-over-deletion",
+    /// A copy that is in flight when its import ends is stored in the new bucket epoch.
+    ImportAfterEnd = "import-after-end",
     /// A condition in a shared Paxos round does not see the earlier writes of that round.
     BatchIgnoresEarlierWrites = "batch-ignores-earlier-writes",
 }

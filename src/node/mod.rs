@@ -20,6 +20,7 @@ mod disk_watcher;
 mod disks;
 mod federation;
 mod full_disk_detector;
+mod imports;
 mod layout_overrides;
 mod listeners;
 mod memory;

@@ -412,6 +412,7 @@ fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()>
     node.topology.configure_healing(config.repair.healing());
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
+    node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);
         node.catalog.rely_on_keeper(vault);

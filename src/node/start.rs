@@ -15,6 +15,7 @@ use crate::causality::HybridTime;
 use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
 use crate::events::WatchHub;
 use crate::http::Tls;
+use crate::import::Importer;
 use crate::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
     MembershipState, initial_facts,
@@ -220,6 +221,8 @@ pub struct Node {
     pub object_monitor: Arc<ObjectMonitor>,
     /// The feed of changes for listeners and waiting reads.
     pub watch_hub: WatchHub,
+    /// The component that imports buckets, which is set before the listeners open.
+    pub(super) importer: OnceLock<Arc<Importer>>,
     /// The background workers.
     pub(super) workers: Workers,
 }
@@ -299,6 +302,7 @@ impl Node {
             seams: environment,
             settings,
             certificate: OnceLock::new(),
+            importer: OnceLock::new(),
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();

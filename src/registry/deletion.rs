@@ -27,6 +27,7 @@ use super::records::{BucketName, BucketRecord};
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
+use super::settings::Purpose;
 
 /// Interval between scans for interrupted deletions.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,6 +74,14 @@ impl Registry {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let row = self.cache.bucket_row(name.as_str()).filter(predicate);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
+        // The bucket may look empty only because its objects have not been copied yet.
+        if row.state == BucketState::Active && row.settings.subscriptions.of(Purpose::Import).next().is_some() {
+            let reason = format!(
+                "the bucket is being imported; wait for the import, or ask the operator to run \
+                 'quorate bucket import cancel {name}'"
+            );
+            return Err(RegistryError::Refused { reason });
+        }
         // The epoch is incremented, because an earlier Paxos round could otherwise still commit a
         // value that only one replica had accepted.
         let epoch = row.epoch.saturating_add(1);

@@ -228,6 +228,18 @@ fn bucket_operations() -> Vec<Operation> {
         op("post /v1/buckets/{name}/owner", "setBucketOwner", "Change a bucket's owner.")
             .body::<crate::admin::SetOwnerRequest>()
             .returns::<crate::admin::OwnerReport>(),
+        op("get /v1/imports", "listImports", "List the running and ended imports.")
+            .returns::<Vec<crate::import::ImportStatus>>(),
+        op("post /v1/buckets/{name}/import", "startImport", "Import a bucket from a target.")
+            .body::<crate::admin::StartImportRequest>()
+            .returns::<crate::admin::StartImportReport>(),
+        op("get /v1/buckets/{name}/import", "getImport", "Show the progress of an import.")
+            .returns::<crate::import::ImportStatus>(),
+        op("post /v1/buckets/{name}/import/finish", "finishImport", "Start the last comparison.")
+            .returns::<crate::import::ImportStatus>(),
+        op("post /v1/buckets/{name}/import/cancel", "cancelImport", "End an import early.")
+            .body::<crate::admin::CancelImportRequest>()
+            .returns::<crate::import::CancelReport>(),
         op("delete /v1/buckets/{name}", "deleteBucket", "Delete an empty bucket."),
         op(
             "patch /v1/buckets/{name}/grants",

@@ -9,6 +9,7 @@ use crate::blob::{Blobs, ExtentRef};
 use crate::catalog::delivery_state::DeliveryState;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
+use crate::catalog::origin::OriginReader;
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
@@ -35,6 +36,8 @@ pub struct ObjectReader {
     routing: Bytes,
     location: BodyLocation,
     inline: Bytes,
+    /// The source of the data, if the object is still in the origin of an import.
+    origin: Option<OriginReader>,
 }
 
 impl Catalog {
@@ -58,6 +61,7 @@ impl Catalog {
             inline,
             served,
             delivery,
+            origin,
             ..
         } = found;
         if let BodyLocation::Inline { crc, .. } = location
@@ -77,6 +81,7 @@ impl Catalog {
             routing: routing_of(bucket, key),
             location,
             inline,
+            origin,
         })
     }
 
@@ -117,6 +122,9 @@ impl ObjectReader {
         let range = range.start.min(self.head.size)..range.end.min(self.head.size);
         if range.is_empty() {
             return Box::pin(futures_util::stream::empty());
+        }
+        if let Some(read_from_origin) = &self.origin {
+            return read_from_origin(range);
         }
         match &self.head.encryption {
             None => self.read_stored(range),

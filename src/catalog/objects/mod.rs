@@ -8,6 +8,7 @@ mod codes;
 mod delete;
 mod get;
 mod history;
+mod import;
 mod inspect;
 mod list;
 mod location;

@@ -11,6 +11,7 @@ use crate::catalog::checksum::split_by_compatibility;
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
 use crate::catalog::object_record::{PutReceipt, RecordUpdate};
+use crate::catalog::origin::import_of;
 use crate::catalog::quota_ledger::QuotaReservation;
 use crate::catalog::records::NewObject;
 use crate::catalog::row_keys::object_row;
@@ -114,6 +115,9 @@ impl Catalog {
         }
         if bucket.level != Level::Strong {
             return Err(CatalogError::Unconditional { level: bucket.level });
+        }
+        if import_of(bucket).is_some() {
+            Box::pin(self.prepare_condition(bucket, key, condition)).await?;
         }
         let evaluate = |current: Option<&ObjectRow>| {
             let object = current.and_then(|row| row.object.as_ref());

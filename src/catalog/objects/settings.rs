@@ -51,6 +51,7 @@ impl Catalog {
         version: Option<VersionId>,
         change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
             // The bucket may have become versioned, which requires a different update path.
             Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
@@ -110,6 +111,7 @@ impl Catalog {
         headers: Vec<(String, String)>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         let replace = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
             let object = row.object.clone().ok_or(CatalogError::NoSuchKey)?;

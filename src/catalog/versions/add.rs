@@ -44,6 +44,8 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        // The object in the origin of an import is the version that this one replaces.
+        self.fetch_from_origin(bucket, key).await?;
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;

@@ -45,6 +45,7 @@ impl Catalog {
         change: Arc<UpdateObjectFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let mut bucket = bucket.clone();

@@ -83,6 +83,9 @@ impl Catalog {
         version: VersionId,
         deletion: DeletionRequest,
     ) -> Result<DeletionResult, CatalogError> {
+        if version == VersionId::Null {
+            self.fetch_from_origin(bucket, key).await?;
+        }
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;

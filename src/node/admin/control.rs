@@ -289,6 +289,10 @@ impl ClusterControl for AdminBackend {
         Some(self)
     }
 
+    fn importer(&self) -> Option<Arc<crate::import::Importer>> {
+        self.node.importer.get().cloned()
+    }
+
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
         self.node.directory.bucket(name)?.settings.logging.clone()
     }

@@ -75,6 +75,14 @@ impl Permit {
         Ok(found)
     }
 
+    /// Copies an object from the origin of an import, if it has not been copied yet.
+    ///
+    /// # Errors
+    /// Returns a catalog error.
+    pub(crate) async fn fetch_from_origin(&self, catalog: &Catalog, key: &Key) -> Result<(), S3Error> {
+        Ok(catalog.fetch_from_origin(self.bucket_for_lookup(), key).await?)
+    }
+
     /// Opens an object for reading and checks the permit against its record.
     ///
     /// # Errors

@@ -90,6 +90,9 @@ impl GetObject {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
+        if self.needs_parts() {
+            Box::pin(permit.fetch_from_origin(call.catalog(), &self.key)).await?;
+        }
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);
         encryption::unwrap_key(
@@ -111,6 +114,12 @@ impl GetObject {
         }
         call.announce_read("Get", &reader.head);
         Ok(reply)
+    }
+
+    /// Returns whether the request needs the boundaries of the parts, which an import learns only
+    /// when it copies the object. Until then, part 1 is the whole object.
+    pub(super) fn needs_parts(&self) -> bool {
+        self.part.is_some_and(|part| part > 1)
     }
 
     /// Builds the response headers, and returns them with the byte range for the body.

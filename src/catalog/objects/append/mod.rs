@@ -167,6 +167,7 @@ impl Catalog {
             );
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
+        self.fetch_from_origin(bucket, key).await?;
         Ok(self.read_append_target(bucket, key).await?)
     }
 

@@ -146,6 +146,13 @@ health_codes! {
             mark it out and restore its redundancy. The finding states the reason.",
         action: "Start the member or replace it. `quorate node list` shows the reason for each \
             member.";
+    ImportStalled = "IMPORT_STALLED", Warning,
+        meaning: "The import of a bucket cannot finish. Either its origin is unreachable, in which \
+            case listings and requests for objects that were not copied yet fail with 503, or some \
+            objects cannot be copied or are newer in the origin.",
+        action: "Run `quorate bucket import status NAME`, which shows the error or the keys. Restore \
+            the origin, or upload or delete the listed keys. Then run `quorate bucket import finish \
+            NAME`.";
     LdapUnreachable = "LDAP_UNREACHABLE", Warning,
         meaning: "A node cannot connect to the LDAP server, bind as `ldap.bind_dn` or search for \
             users. LDAP users cannot sign in on that node, but their existing credentials keep \
