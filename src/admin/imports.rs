@@ -95,7 +95,8 @@ fn bucket(control: &dyn ClusterControl, name: &str) -> Result<Arc<BucketRecord>,
 }
 
 fn body<T>(request: Result<Json<T>, JsonRejection>) -> Result<T, AdminError> {
-    let invalid = |rejection: JsonRejection| AdminError::new(ErrorKind::Invalid, rejection.body_text());
+    let invalid =
+        |rejection: JsonRejection| AdminError::new(ErrorKind::Invalid, rejection.body_text());
     Ok(request.map_err(invalid)?.0)
 }
 

@@ -166,7 +166,11 @@ impl ChangeRecorder {
     fn retain_for_import(&self, outbox: &mut Outbox) {
         for import in self.settings.subscriptions.of(Purpose::Import) {
             if outbox.pending(import.id).next().is_none() {
-                outbox.push(self.times, vec![import.id], ChangeSummary::bare(EventKind::Delete, None));
+                outbox.push(
+                    self.times,
+                    vec![import.id],
+                    ChangeSummary::bare(EventKind::Delete, None),
+                );
             }
         }
     }

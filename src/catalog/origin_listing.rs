@@ -213,7 +213,8 @@ impl Catalog {
         if !self.is_import_running(bucket, epoch).await? {
             return Ok(None);
         }
-        let is_covered = |entry: &OriginEntry| end.as_ref().is_none_or(|end| entry.position <= *end);
+        let is_covered =
+            |entry: &OriginEntry| end.as_ref().is_none_or(|end| entry.position <= *end);
         let entries = page.entries.into_iter().filter(is_covered).map(|entry| {
             let local = local.remove(&entry.position).unwrap_or(LocalEntry::Vacant);
             (entry, local)

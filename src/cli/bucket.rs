@@ -183,7 +183,9 @@ pub(super) async fn run(
             let report: OwnerReport = admin.post(&(path(&name) + "/owner"), &request).await?;
             Report::formatted(output, &report, render_owner)
         }
-        BucketCommand::Import(args) => Box::pin(super::bucket_import::run(admin, args, output)).await,
+        BucketCommand::Import(args) => {
+            Box::pin(super::bucket_import::run(admin, args, output)).await
+        }
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {

@@ -96,7 +96,11 @@ pub(super) async fn run(
         return Report::formatted(output, &report, render_start);
     };
     anyhow::ensure!(
-        name.is_none() && from.is_none() && owner.is_none() && bandwidth.is_none() && !manual_finish,
+        name.is_none()
+            && from.is_none()
+            && owner.is_none()
+            && bandwidth.is_none()
+            && !manual_finish,
         "a subcommand takes no options of a new import; to import a bucket that has the name of a \
          subcommand, run: quorate bucket import --from TARGET -- NAME"
     );
@@ -115,7 +119,8 @@ pub(super) async fn run(
             wait(admin, &name, timeout, output).await
         }
         ImportCommand::Cancel { name, force } => {
-            let (cancel, request) = (format!("{}/cancel", path(&name)), CancelImportRequest { force });
+            let (cancel, request) =
+                (format!("{}/cancel", path(&name)), CancelImportRequest { force });
             let report: CancelReport = admin.post(&cancel, &request).await?;
             let exit = if report.cancelled { Exit::Ok } else { Exit::Failed };
             Ok(Report::formatted(output, &report, |it| render_cancel(&name, it))?.exit(exit))
@@ -173,7 +178,8 @@ fn render_start(report: &StartImportReport) -> String {
 
 fn render_list(all: &[ImportStatus]) -> String {
     if all.is_empty() {
-        return "There are no imports.\nNext: quorate bucket import NAME --from TARGET\n".to_owned();
+        return "There are no imports.\nNext: quorate bucket import NAME --from TARGET\n"
+            .to_owned();
     }
     let mut table = Table::new(&["Bucket", "Origin", "State", ">Copied", "Started", "Problem"]);
     for status in all {
@@ -192,7 +198,9 @@ fn render_list(all: &[ImportStatus]) -> String {
 fn render_pass(pass: &PassCounts) -> String {
     let PassCounts { copied, failed, newer_in_origin, .. } = pass;
     let examined = amount(pass.objects, pass.bytes);
-    format!("{examined} examined, {copied} copied, {failed} failed, {newer_in_origin} newer in the origin")
+    format!(
+        "{examined} examined, {copied} copied, {failed} failed, {newer_in_origin} newer in the origin"
+    )
 }
 
 fn render(status: &ImportStatus) -> String {
@@ -208,12 +216,16 @@ fn render(status: &ImportStatus) -> String {
         ("Problem", status.obstacle()),
     ];
     let mut text = format!("Import of {bucket} from {target}\n");
-    text.extend(lines.into_iter().filter_map(|(name, value)| Some(format!("  {name:<10} {}\n", value?))));
+    text.extend(
+        lines.into_iter().filter_map(|(name, value)| Some(format!("  {name:<10} {}\n", value?))),
+    );
     let problems = &status.last_pass.as_ref().unwrap_or(&status.current_pass).problems;
     text.extend(problems.iter().map(|it| format!("  {}: {}\n", it.key.escape_debug(), it.reason)));
     text + &match state {
         ImportPhase::Finished => "The bucket no longer uses its origin.\n".to_owned(),
-        ImportPhase::Cancelled => "Objects that were not copied are only in the origin.\n".to_owned(),
+        ImportPhase::Cancelled => {
+            "Objects that were not copied are only in the origin.\n".to_owned()
+        }
         ImportPhase::Ready => format!("Next: quorate bucket import finish {bucket}\n"),
         _ if status.obstacle().is_some() => {
             format!("Next: resolve the problem, then run: quorate bucket import finish {bucket}\n")
@@ -224,9 +236,12 @@ fn render(status: &ImportStatus) -> String {
 
 fn render_cancel(name: &str, report: &CancelReport) -> String {
     let CancelReport { cancelled, loss } = report;
-    let (bound, lost) = (if loss.complete { "" } else { "at least " }, amount(loss.objects, loss.bytes));
+    let (bound, lost) =
+        (if loss.complete { "" } else { "at least " }, amount(loss.objects, loss.bytes));
     let mut text = match cancelled {
-        true => format!("Cancelled the import of {name}, which left {bound}{lost} in the origin.\n"),
+        true => {
+            format!("Cancelled the import of {name}, which left {bound}{lost} in the origin.\n")
+        }
         false => format!(
             "The import of {name} was not cancelled, because the bucket would lose {bound}{lost}.\n"
         ),

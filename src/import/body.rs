@@ -41,7 +41,8 @@ fn mismatch(problem: String) -> BodyError {
 
 impl OriginBody {
     pub(super) fn new(body: OutboundBody, object: &OriginObject, etag: EtagKind) -> Self {
-        let mut parts = if object.parts.is_empty() { vec![object.size] } else { object.parts.clone() };
+        let mut parts =
+            if object.parts.is_empty() { vec![object.size] } else { object.parts.clone() };
         parts.reverse();
         let checksums = object.checksums.iter();
         Self {
@@ -53,7 +54,9 @@ impl OriginBody {
             md5: Md5::default(),
             md5_of_parts: Md5::default(),
             expected_etag: (etag == EtagKind::Digest).then(|| object.etag.to_ascii_lowercase()),
-            checksums: checksums.map(|it| (ChecksumHasher::new(it.algorithm), it.value.clone())).collect(),
+            checksums: checksums
+                .map(|it| (ChecksumHasher::new(it.algorithm), it.value.clone()))
+                .collect(),
         }
     }
 
@@ -64,13 +67,16 @@ impl OriginBody {
                 format!("{}-{count}", hex::encode(std::mem::take(&mut self.md5_of_parts).finish()))
             }
         };
-        if let Some(expected) = self.expected_etag.as_ref().filter(|expected| **expected != actual) {
+        if let Some(expected) = self.expected_etag.as_ref().filter(|expected| **expected != actual)
+        {
             return Err(mismatch(format!("the data has the ETag {actual}, not {expected}")));
         }
         for (hasher, expected) in self.checksums.drain(..) {
             let actual = STANDARD.encode(hasher.finish());
             if actual != expected {
-                return Err(mismatch(format!("the data has the checksum {actual}, not {expected}")));
+                return Err(mismatch(format!(
+                    "the data has the checksum {actual}, not {expected}"
+                )));
             }
         }
         Ok(())

@@ -118,7 +118,8 @@ impl Importer {
             if let Some(other) = subscriptions.of(Purpose::Import).find(|it| it.target != target) {
                 return Err(RegistryError::Refused { reason: conflict(&other.target) });
             }
-            subscriptions.replace(Purpose::Import, vec![(target.into(), SubscriptionRules::Import)]);
+            subscriptions
+                .replace(Purpose::Import, vec![(target.into(), SubscriptionRules::Import)]);
             Ok(())
         };
         let bucket = Box::pin(self.registry().change_settings_fenced(bucket, subscribe)).await?;
@@ -227,7 +228,10 @@ impl Importer {
     fn current_status(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {
         let current: Option<Arc<BucketRecord>> = self.registry().bucket_by_id(bucket.id);
         current.and_then(|bucket| self.status(&bucket)).ok_or_else(|| {
-            ImportError::Conflict(format!("the bucket '{}' changed; retry the command", bucket.name))
+            ImportError::Conflict(format!(
+                "the bucket '{}' changed; retry the command",
+                bucket.name
+            ))
         })
     }
 }

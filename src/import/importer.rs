@@ -90,10 +90,12 @@ impl Importer {
             ImportError::Invalid(format!("cannot import from '{}': {problem}", target.name))
         };
         let remote = target.s3.as_ref();
-        let remote = remote.ok_or_else(|| invalid(&"it is not an S3 target; add one with --bucket"))?;
+        let remote =
+            remote.ok_or_else(|| invalid(&"it is not an S3 target; add one with --bucket"))?;
         let endpoint = target.url.expose().parse().ok().and_then(|url| Endpoint::of(&url));
         let endpoint = endpoint.ok_or_else(|| invalid(&"its URL is invalid"))?;
-        let outbound = self.connector.outbound(target.ca_pem.as_deref()).map_err(|it| invalid(&it))?;
+        let outbound =
+            self.connector.outbound(target.ca_pem.as_deref()).map_err(|it| invalid(&it))?;
         let credentials = Credentials {
             access_key_id: remote.access_key_id.clone(),
             secret_access_key: remote.secret_access_key.0.clone(),
@@ -115,7 +117,8 @@ impl Importer {
             return Err(ImportError::Invalid(reason));
         }
         let agent = HeaderValue::from_str(&importer_agent(bucket.id)).ok();
-        let headers: HeaderMap = agent.map(|agent| (header::USER_AGENT, agent)).into_iter().collect();
+        let headers: HeaderMap =
+            agent.map(|agent| (header::USER_AGENT, agent)).into_iter().collect();
         Ok(RemoteOrigin(self.connect(&target)?.0.with_headers(headers)))
     }
 
@@ -191,7 +194,11 @@ impl Importer {
         Ok(CopyOutcome::Copied)
     }
 
-    async fn open_object(&self, bucket: &BucketRecord, key: &Key) -> Result<OriginRead, ImportError> {
+    async fn open_object(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<OriginRead, ImportError> {
         let origin = self.origin_of(bucket)?;
         let Some(mut object) = origin.head(key).await? else { return Ok(OriginRead::Absent) };
         let size = Some(object.size);
@@ -226,9 +233,7 @@ impl Importer {
 }
 
 /// Returns the subscription of the bucket's import.
-pub(super) fn running_import(
-    bucket: &BucketRecord,
-) -> Result<&Subscription, ImportError> {
+pub(super) fn running_import(bucket: &BucketRecord) -> Result<&Subscription, ImportError> {
     import_of(bucket).ok_or_else(|| {
         ImportError::Conflict(format!("the bucket '{}' is not being imported", bucket.name))
     })

@@ -79,7 +79,8 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
     for name in head.headers.keys().map(http::HeaderName::as_str) {
         if STORED_HEADERS.contains(&name) || name.starts_with("x-amz-meta-") {
             // Stored headers have one character for each byte.
-            let text = |value: &HeaderValue| value.as_bytes().iter().copied().map(char::from).collect();
+            let text =
+                |value: &HeaderValue| value.as_bytes().iter().copied().map(char::from).collect();
             let values: Vec<String> = head.headers.get_all(name).iter().map(text).collect();
             headers.push((name.to_owned(), values.join(",")));
         }
@@ -87,7 +88,8 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
     headers.sort_unstable();
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > HEADER_BYTES_MAX {
-        let reason = format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
+        let reason =
+            format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
         return Err(ImportError::Invalid(reason));
     }
     if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX {
@@ -98,7 +100,8 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
         let name = format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase();
         // A composite checksum ends with the number of parts, which Base64 cannot contain.
         let is_whole = head.header("x-amz-checksum-type") != Some("COMPOSITE");
-        let value = head.header(&name).filter(|it| is_whole && !it.contains('-') && it.len() <= 88)?;
+        let value =
+            head.header(&name).filter(|it| is_whole && !it.contains('-') && it.len() <= 88)?;
         Some(Checksum { algorithm, kind: ChecksumKind::FullObject, value: value.to_owned() })
     };
     Ok(OriginObject {
@@ -128,8 +131,10 @@ fn entries_of(page: ObjectPage, query: &OriginQuery) -> Vec<OriginEntry> {
         position: it.key.into(),
         object: Some(OriginObject::listed(it.size, it.etag, it.last_modified)),
     });
-    let prefixes =
-        page.common_prefixes.into_iter().map(|it| OriginEntry { position: it.into(), object: None });
+    let prefixes = page
+        .common_prefixes
+        .into_iter()
+        .map(|it| OriginEntry { position: it.into(), object: None });
     let mut entries: Vec<OriginEntry> = objects.chain(prefixes).collect();
     entries.retain(|OriginEntry { position, object }| {
         // A common prefix is listed if the listing starts inside it.
@@ -179,7 +184,8 @@ impl RemoteOrigin {
             Err(error) if error.status() == Some(501) => Vec::new(),
             result => result?,
         };
-        let invalid = |error| ImportError::Invalid(format!("the object has an invalid tag: {error}"));
+        let invalid =
+            |error| ImportError::Invalid(format!("the object has an invalid tag: {error}"));
         Tags::new(pairs, TAGS_MAX).map_err(invalid)
     }
 
@@ -276,7 +282,9 @@ impl RemoteOrigin {
                 max_keys: Some(query.max.saturating_add(1).min(1000)),
             };
             let mut page = match self.0.list_objects(request).await {
-                Err(error) if is_unstorable_name(&error) && after.is_none() => ObjectPage::default(),
+                Err(error) if is_unstorable_name(&error) && after.is_none() => {
+                    ObjectPage::default()
+                }
                 result => result?,
             };
             continuation = page.next.take();

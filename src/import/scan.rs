@@ -67,11 +67,13 @@ impl Importer {
         let (Ok(layout), local) = (coordinator.layout(), coordinator.site().node) else {
             return false;
         };
-        let is_up = |node: &NodeId| *node == local || coordinator.peers().liveness(*node) == Liveness::Up;
+        let is_up =
+            |node: &NodeId| *node == local || coordinator.peers().liveness(*node) == Liveness::Up;
         let distance = |node: &NodeId| {
             u128::from_be_bytes(*node.as_bytes()) ^ u128::from_be_bytes(*bucket.as_bytes())
         };
-        layout.members().iter().map(|member| member.node).filter(is_up).min_by_key(distance) == Some(local)
+        layout.members().iter().map(|member| member.node).filter(is_up).min_by_key(distance)
+            == Some(local)
     }
 }
 
@@ -79,11 +81,15 @@ impl Scheduler {
     async fn step(&mut self) -> Option<NextStep> {
         let importer = self.importer.upgrade()?;
         let registry = importer.registry();
-        let mut buckets = if registry.has_subscriptions() { registry.buckets() } else { Vec::new() };
+        let mut buckets =
+            if registry.has_subscriptions() { registry.buckets() } else { Vec::new() };
         buckets.retain(|bucket| import_of(bucket).is_some());
-        let is_stalled = |bucket: &&Arc<BucketRecord>| importer.status(bucket).and_then(|it| it.obstacle()).is_some();
+        let is_stalled = |bucket: &&Arc<BucketRecord>| {
+            importer.status(bucket).and_then(|it| it.obstacle()).is_some()
+        };
         metrics::RUNNING.set(i64::try_from(buckets.len()).unwrap_or(i64::MAX));
-        metrics::STALLED.set(i64::try_from(buckets.iter().filter(is_stalled).count()).unwrap_or(i64::MAX));
+        metrics::STALLED
+            .set(i64::try_from(buckets.iter().filter(is_stalled).count()).unwrap_or(i64::MAX));
         buckets.retain(|bucket| registry.unready().is_none() && importer.is_responsible(bucket.id));
         let mut previous = std::mem::take(&mut self.scans);
         for bucket in buckets {
@@ -221,7 +227,12 @@ impl Scan {
         stream::iter(copies).buffer_unordered(CONCURRENT_COPIES).collect().await
     }
 
-    async fn copy(&self, bucket: &BucketRecord, key: Bytes, size: u64) -> Result<CopyOutcome, ImportError> {
+    async fn copy(
+        &self,
+        bucket: &BucketRecord,
+        key: Bytes,
+        size: u64,
+    ) -> Result<CopyOutcome, ImportError> {
         let key = Key::new(key).map_err(|error| ImportError::Invalid(error.to_string()))?;
         if let Some(rate) = self.progress.options.bandwidth.filter(|rate| *rate > 0) {
             let clock = self.importer.clock();
@@ -257,7 +268,8 @@ impl Scan {
     async fn end_pass(&mut self) -> Result<(), ImportError> {
         let progress = &mut self.progress;
         let pass = std::mem::take(&mut progress.current);
-        let (has_copied, is_first) = (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
+        let (has_copied, is_first) =
+            (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
         (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
         progress.after.clear();
         if progress.is_clean() && !progress.options.manual_finish {

@@ -75,7 +75,9 @@ impl Registry {
         let row = self.cache.bucket_row(name.as_str()).filter(predicate);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
         // The bucket may look empty only because its objects have not been copied yet.
-        if row.state == BucketState::Active && row.settings.subscriptions.of(Purpose::Import).next().is_some() {
+        if row.state == BucketState::Active
+            && row.settings.subscriptions.of(Purpose::Import).next().is_some()
+        {
             let reason = format!(
                 "the bucket is being imported; wait for the import, or ask the operator to run \
                  'quorate bucket import cancel {name}'"

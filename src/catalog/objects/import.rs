@@ -116,7 +116,9 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
             let is_empty = current.is_none_or(|row| row.object.is_none());
-            match is_vacant(current, import) || (is_empty && is_planted(Mutation::ImportOverDeletion)) {
+            match is_vacant(current, import)
+                || (is_empty && is_planted(Mutation::ImportOverDeletion))
+            {
                 true => Ok(new.clone()),
                 false => Err(CatalogError::ConditionFailed),
             }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::site_access::check_client_write;
 use crate::catalog::body::BodySource;
 use crate::catalog::checksum::split_by_compatibility;
 use crate::catalog::condition::WriteCondition;
@@ -17,6 +16,7 @@ use crate::catalog::records::NewObject;
 use crate::catalog::row_keys::object_row;
 use crate::catalog::rows::{ObjectRow, StoredObject};
 use crate::catalog::service::Catalog;
+use crate::catalog::site_access::check_client_write;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
 use crate::env::probe;

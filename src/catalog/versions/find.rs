@@ -91,7 +91,8 @@ impl Catalog {
         let not_found = || {
             if requested.is_some() { CatalogError::NoSuchVersion } else { CatalogError::NoSuchKey }
         };
-        let mut import = import_of(bucket).filter(|_| requested.is_none_or(|id| id == VersionId::Null));
+        let mut import =
+            import_of(bucket).filter(|_| requested.is_none_or(|id| id == VersionId::Null));
         for _ in 0..LOOKUPS_MAX {
             let read = self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want).await?;
             if import.take().is_some_and(|import| is_vacant(read.row.as_ref(), import.id)) {
@@ -130,7 +131,15 @@ impl Catalog {
             };
             let id = bucket.is_versioned().then_some(id);
             let delivery = DeliveryState { outbox: current.outbox, is_current };
-            return Ok(FoundVersion { object, inline, served: read.served, delivery, origin: None, written, id });
+            return Ok(FoundVersion {
+                object,
+                inline,
+                served: read.served,
+                delivery,
+                origin: None,
+                written,
+                id,
+            });
         }
         let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })

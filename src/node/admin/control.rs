@@ -21,7 +21,7 @@ use crate::admin::{
 use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
-use crate::catalog::{CatalogError, ReplicaContents};
+use crate::catalog::ReplicaContents;
 use crate::env::{Monotonic, UnixMillis};
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
@@ -29,7 +29,7 @@ use crate::node::secrets::Secrets;
 use crate::node::start::Node;
 use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
-use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
+use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
 use crate::s3::Health;
@@ -61,42 +61,6 @@ pub(in crate::node) struct AdminBackend {
 }
 
 impl AdminBackend {
-    pub(super) fn registry_error(&self, error: RegistryError) -> AdminError {
-        let kind = match error {
-            RegistryError::NoSuchBucket | RegistryError::NoSuchCredential => ErrorKind::NotFound,
-            RegistryError::BucketTaken
-            | RegistryError::BucketOwned
-            | RegistryError::BucketNotEmpty
-            | RegistryError::BucketChanging
-            | RegistryError::CredentialExists => ErrorKind::Conflict,
-            RegistryError::Refused { .. } => ErrorKind::Invalid,
-            RegistryError::Unavailable { .. } => ErrorKind::Unavailable,
-            _ => ErrorKind::Internal,
-        };
-        self.admin_error(kind, &error)
-    }
-
-    pub(super) fn catalog_error(&self, error: CatalogError) -> AdminError {
-        let kind = match error {
-            CatalogError::NoSuchBucket | CatalogError::NoSuchKey => ErrorKind::NotFound,
-            CatalogError::BucketChanging => ErrorKind::Conflict,
-            CatalogError::Refused { .. } | CatalogError::Class(_) => ErrorKind::Invalid,
-            CatalogError::Unavailable { .. } | CatalogError::SlowDown { .. } => {
-                ErrorKind::Unavailable
-            }
-            _ => ErrorKind::Internal,
-        };
-        self.admin_error(kind, &error)
-    }
-
-    pub(super) fn admin_error(&self, kind: ErrorKind, error: &dyn std::error::Error) -> AdminError {
-        let admin_error = AdminError::new(kind, error.to_string());
-        match kind {
-            ErrorKind::Unavailable => admin_error.next("quorate status"),
-            _ => admin_error,
-        }
-    }
-
     /// Returns the reason why this node cannot serve requests, if there is one.
     pub(in crate::node) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {

@@ -7,6 +7,7 @@
 pub(super) mod control;
 mod disks;
 mod encryption;
+mod errors;
 pub(super) mod health;
 mod hints;
 mod history;

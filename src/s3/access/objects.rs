@@ -79,7 +79,11 @@ impl Permit {
     ///
     /// # Errors
     /// Returns a catalog error.
-    pub(crate) async fn fetch_from_origin(&self, catalog: &Catalog, key: &Key) -> Result<(), S3Error> {
+    pub(crate) async fn fetch_from_origin(
+        &self,
+        catalog: &Catalog,
+        key: &Key,
+    ) -> Result<(), S3Error> {
         Ok(catalog.fetch_from_origin(self.bucket_for_lookup(), key).await?)
     }
 
