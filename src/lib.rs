@@ -54,6 +54,7 @@ pub mod bucket_replication;
 pub mod events;
 
 pub mod import;
+pub mod sites;
 
 pub mod admin;
 pub mod console;

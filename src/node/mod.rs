@@ -40,6 +40,7 @@ mod rpc_dispatcher;
 mod s3_port;
 mod secrets;
 mod serve;
+mod sites;
 mod sizes;
 mod start;
 mod vault;

@@ -168,6 +168,7 @@ impl RunningNode {
         .await
         .context("cannot start the node")?;
         configure_background_work(&config, &node)?;
+        super::sites::start(&node);
         super::deliveries::start(&node);
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
@@ -527,7 +528,7 @@ async fn open_client_ports(
         },
     );
     let minio_admin = super::minio_admin::frontend(config, node, &clock);
-    let port = S3Port { s3: frontend, iam, minio_admin };
+    let port = S3Port { s3: frontend, iam, minio_admin, sites: node.sites().clone() };
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {

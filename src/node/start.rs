@@ -217,6 +217,8 @@ pub struct Node {
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
+    /// The sites, which [`Node::sites`] creates.
+    pub(super) sites: OnceLock<crate::sites::Sites>,
     /// The monitor that counts degraded, unreadable and lost objects.
     pub object_monitor: Arc<ObjectMonitor>,
     /// The feed of changes for listeners and waiting reads.
@@ -303,6 +305,7 @@ impl Node {
             settings,
             certificate: OnceLock::new(),
             importer: OnceLock::new(),
+            sites: OnceLock::new(),
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();

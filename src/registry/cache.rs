@@ -29,6 +29,7 @@ use super::secret_rotation::ROTATION_MARKER_ID;
 use super::settings::policy::AccountNumber;
 use super::settings::{Quota, RateLimits};
 use super::shards::bucket_of;
+use super::site_rows::SiteIndex;
 
 /// Stored row of a bucket, with the record derived from it.
 struct CachedBucket {
@@ -66,6 +67,7 @@ pub struct RegistryCache {
     tables: RwLock<Tables>,
     secrets: SecretBox,
     identities: IdentityIndex,
+    sites: SiteIndex,
     documents: DocumentIndex,
 }
 
@@ -86,8 +88,8 @@ impl RegistryCache {
 
     /// Creates an empty view.
     pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
-        let (tables, identities, documents) = <_>::default();
-        Arc::new(Self { tables, secrets, identities, documents })
+        let (tables, identities, documents, sites) = <_>::default();
+        Arc::new(Self { tables, secrets, identities, documents, sites })
     }
 
     pub(super) fn secrets(&self) -> &SecretBox {
@@ -100,6 +102,10 @@ impl RegistryCache {
 
     pub(super) const fn identities(&self) -> &IdentityIndex {
         &self.identities
+    }
+
+    pub(super) const fn sites(&self) -> &SiteIndex {
+        &self.sites
     }
 
     /// Returns the watchers that apply every committed change of the registry tables to this view.
@@ -128,6 +134,7 @@ impl RegistryCache {
         for record in records {
             self.apply_one(&mut tables, table, record);
         }
+        self.sites.note_change();
         if table == TableId::Credentials {
             let mut live = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
             tables.is_locked =
@@ -166,6 +173,7 @@ impl RegistryCache {
         let id = row.access_key_id.clone();
         let mut decrypted = self.secrets.open(&id, &row.sealed_secret);
         self.documents.apply(&row, decrypted.as_deref().ok());
+        self.sites.apply(&row, decrypted.as_deref().ok());
         if is_account_row(&id) || is_document_row(&id) {
             // The identity index or the document index has the contents.
             decrypted = decrypted.map(|_| String::new());

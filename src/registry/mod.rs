@@ -19,6 +19,8 @@ mod changes;
 mod credentials;
 mod deletion;
 mod documents;
+mod entries;
+mod entry_swap;
 mod error;
 mod exchange;
 mod fencing;
@@ -39,6 +41,8 @@ mod secret_rotation;
 mod service;
 pub mod settings;
 mod shards;
+mod site_link;
+mod site_rows;
 mod subscriptions;
 mod targets;
 
@@ -47,6 +51,9 @@ pub use cache::RegistryCache;
 pub use changes::REGISTRY_SERVICE;
 pub use credentials::check_credential;
 pub use deletion::EmptinessCheck;
+pub use entries::{
+    BucketEntry, CredentialEntry, Entry, EntryDigest, EntryKey, Manifest, RowVersion, StoredEntry,
+};
 pub use error::RegistryError;
 pub use iam::Principal;
 pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
@@ -60,6 +67,8 @@ pub use root::RootChange;
 pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;
+pub use site_link::{DecidingSite, DeletingSite, SiteLink};
+pub use site_rows::MEMBERSHIP_DOCUMENT;
 pub use targets::{
     ALLOW_ACCOUNT_PREFIX, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl, OverflowPolicy, PayloadFormat,
     Protocol, RemoteBucket, Target, TargetError, TargetKind, TargetUrl, parse_target_arn,

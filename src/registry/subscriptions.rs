@@ -52,6 +52,9 @@ impl Registry {
         let change = |row: BucketRow| {
             let mut settings = BucketSettings::clone(&row.settings);
             edit(&mut settings)?;
+            if let Some(site) = self.site_name() {
+                settings.apply_placement(&site);
+            }
             // An unchanged row is written again, because an earlier attempt may have reached too
             // few members.
             let epoch = row.epoch.saturating_add(u64::from(settings != *row.settings));
