@@ -64,6 +64,7 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
             "uploads",
             "values",
             "dispatch",
+            "replicas",
             "rotation",
             "pack",
             "gc",

@@ -4,6 +4,7 @@
 //! this module to apply the change at the destination.
 
 mod backfill;
+pub mod exact;
 mod metrics;
 
 pub use backfill::{BackfillProgress, backfill_worker};

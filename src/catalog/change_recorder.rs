@@ -15,16 +15,18 @@ use crate::registry::settings::{
 };
 use crate::types::Key;
 
+use super::change_stamper::{ChangeStamper, raise_null_floor};
 use super::error::CatalogError;
 use super::outbox_state::{DROPPED, OverflowPolicy};
 use super::rows::{
-    ChangeSummary, ObjectRow, Outbox, StoredObject, VersionId, VersionRow, VersionState,
+    ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionId, VersionName, VersionRow,
+    VersionState,
 };
 use super::service::Catalog;
 use super::write_context::WriteContext;
 
 /// The meaning of an update of an object record for subscribers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Effect {
     /// The update stores a new object, a delete marker or a tombstone.
     #[default]
@@ -33,6 +35,25 @@ pub(super) enum Effect {
     Metadata,
     /// The update only completes a change that another row records with the given sequencer.
     RecordedElsewhere(u64),
+    /// The update applies a change of another cluster, which has its own stamps.
+    Replica(Box<ReplicaEffect>),
+}
+
+/// The meaning of an update that applies a change of another cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ReplicaEffect {
+    /// The kind of the event, if the update adds or deletes an object or a version.
+    pub(super) kind: Option<EventKind>,
+    /// Whether the update changes metadata, in which case the kind of the event is inferred.
+    pub(super) changes_metadata: bool,
+    /// The version that the change concerns, which may not be the current version.
+    pub(super) version: Option<VersionId>,
+    /// The object that was added or deleted, if the row does not hold it.
+    pub(super) object: Option<StoredObject>,
+    /// The stamps of a deletion.
+    pub(super) deleted: Option<Stamps>,
+    /// The name of a deleted `null` version.
+    pub(super) null_floor: Option<VersionName>,
 }
 
 /// The reason that a subscribed row was not written.
@@ -73,6 +94,8 @@ pub(super) struct ChangeRecorder {
     overflowing: Arc<BTreeMap<String, OverflowPolicy>>,
     /// The targets for which the latest attempt dropped its event.
     dropped: Mutex<Vec<String>>,
+    /// The source of the write's stamp, if other clusters receive the bucket's objects.
+    stamper: Option<ChangeStamper>,
 }
 
 impl Catalog {
@@ -91,35 +114,40 @@ impl Catalog {
             times: (floor, self.coordinator.site().clock.wall()),
             overflowing: self.outbox.overflowing.load_full(),
             dropped: Mutex::default(),
+            stamper: self.change_stamper(bucket, floor),
         })
     }
 }
 
 impl ChangeRecorder {
-    /// Returns the outbox of the object record `new`, which replaces `current`.
+    /// Returns the outbox of the object record `new`, which replaces `current`, and stamps `new`.
     pub(super) fn for_object(
         &self,
         current: Option<&ObjectRow>,
-        new: &ObjectRow,
-        effect: Effect,
+        new: &mut ObjectRow,
+        effect: &Effect,
     ) -> Result<Outbox, RecordError> {
         let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
-        let (before, after) = (current.and_then(|row| row.object.as_ref()), new.object.as_ref());
-        let kind = match (effect, after) {
+        let before = current.and_then(|row| row.object.as_ref());
+        let kind = match (effect, &new.object) {
             (Effect::RecordedElsewhere(sequencer), _) => {
-                outbox.sequencer = outbox.sequencer.max(sequencer);
-                if after.is_none() && new.version_state.is_none() {
-                    self.retain_for_import(&mut outbox);
-                }
+                outbox.sequencer = outbox.sequencer.max(*sequencer);
                 None
             }
-            (Effect::Metadata, _) => self.metadata_kind(before, after),
+            (Effect::Replica(replica), after) => self.replica_kind(replica, before, after.as_ref()),
+            (Effect::Metadata, after) => self.metadata_kind(before, after.as_ref()),
             (Effect::Write, Some(object)) => Some(self.creation_kind(object)),
             (Effect::Write, None) if new.version_state.is_some() => Some(self.marker_kind()),
             (Effect::Write, None) => Some(self.deletion_kind()),
         };
+        self.stamp_record((current, new), (effect, kind), &mut outbox);
         let Some(kind) = kind else { return Ok(outbox) };
-        let version = new.version_state.as_ref().map(VersionState::id);
+        let (version, before, after) = match effect {
+            // The replica is in its own row, and may be older than the current version.
+            Effect::Replica(it) if it.object.is_some() => (it.version, None, it.object.as_ref()),
+            Effect::Replica(it) if kind.is_deletion() => (it.version, before, None),
+            _ => (new.version_state.as_ref().map(VersionState::id), before, new.object.as_ref()),
+        };
         let count = outbox.entries.len();
         let was_full = outbox.is_full();
         self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion: false })?;
@@ -129,50 +157,102 @@ impl ChangeRecorder {
         }
     }
 
-    /// Returns the outbox of the version row `new`, which replaces `current`. `deleted` is the
-    /// object that the update deletes, if any. The object record may still hold that object, in
-    /// which case the deletion can be void. The dispatcher checks this before it delivers the entry.
+    /// Stores the stamps of a change in the object record `new` and in its outbox.
+    fn stamp_record(
+        &self,
+        (current, new): (Option<&ObjectRow>, &mut ObjectRow),
+        (effect, kind): (&Effect, Option<EventKind>),
+        outbox: &mut Outbox,
+    ) {
+        if self.stamper.is_some() || self.context.is_replica() {
+            raise_null_floor(current, new, outbox);
+        }
+        match (effect, &self.stamper) {
+            (Effect::Replica(replica), _) => {
+                outbox.deleted = replica.deleted.map(Box::new).or(outbox.deleted.take());
+                outbox.null_floor = outbox.null_floor.max(replica.null_floor);
+            }
+            (Effect::Write, Some(stamper)) => stamper.stamp_write(current, new, outbox),
+            (Effect::Metadata, Some(stamper))
+                if kind.is_some_and(EventKind::is_metadata_change) =>
+            {
+                let written = current.map(ObjectRow::written).unwrap_or_default();
+                new.object.iter_mut().for_each(|object| stamper.stamp_metadata(object, written));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the outbox of the version row `new`, which replaces `current`, and stamps `new`.
+    /// `deleted` is the object that the update deletes, if any. The object record may still hold
+    /// that object, in which case the deletion can be void. The dispatcher checks this before it
+    /// delivers the entry.
     pub(super) fn for_version(
         &self,
-        (current, new): (Option<&VersionRow>, &VersionRow),
+        (current, new): (Option<&VersionRow>, &mut VersionRow),
         version: VersionId,
         deleted: Option<&StoredObject>,
     ) -> Result<Outbox, CatalogError> {
         let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
         let before = current.and_then(VersionRow::object).or(deleted);
-        let is_version_deletion = new.stored.is_none();
-        let kind = if is_version_deletion {
-            // Any earlier deletion was void, because the version still existed.
-            let is_deletion = |it: &ChangeSummary| it.kind.is_deletion();
-            outbox.entries.retain(|entry| !entry.summary.as_ref().is_some_and(is_deletion));
+        let kind = if new.stored.is_none() {
+            drop_void_deletions(&mut outbox);
+            outbox.deleted = self.stamper.map(|it| Box::new(it.stamps_of_deletion(before)));
             Some(self.deletion_kind())
         } else {
             self.metadata_kind(before, new.object())
         };
+        if let Some(stamper) =
+            self.stamper.filter(|_| kind.is_some_and(EventKind::is_metadata_change))
+        {
+            stamper.stamp_version(new);
+        }
+        self.add_to_version(outbox, kind, (Some(version), before), new)
+    }
+
+    /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
+    pub(super) fn for_received_version(
+        &self,
+        (current, new): (Option<&VersionRow>, &VersionRow),
+        effect: &ReplicaEffect,
+    ) -> Result<Outbox, CatalogError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let before = current.and_then(VersionRow::object).or(effect.object.as_ref());
+        let repeats = current.is_some_and(|row| row.stored.is_none() && row.source == new.source);
+        if new.stored.is_none() && !repeats {
+            drop_void_deletions(&mut outbox);
+        }
+        outbox.deleted = effect.deleted.map(Box::new);
+        let kind = self.replica_kind(effect, before, new.object());
+        self.add_to_version(outbox, kind, (effect.version, before), new)
+    }
+
+    fn add_to_version(
+        &self,
+        mut outbox: Outbox,
+        kind: Option<EventKind>,
+        (version, before): (Option<VersionId>, Option<&StoredObject>),
+        new: &VersionRow,
+    ) -> Result<Outbox, CatalogError> {
         let Some(kind) = kind else { return Ok(outbox) };
+        let (is_version_deletion, after) = (new.stored.is_none(), new.object());
         // A version row has no overflow rows. Its one deletion is always accepted.
         if outbox.is_full() && !is_version_deletion {
             let reason = "too many changes of this version have not been delivered yet; check the \
                           bucket's targets with 'quorate target list'";
             return Err(CatalogError::SlowDown { reason: reason.to_owned() });
         }
-        let (version, after) = (Some(version), new.object());
         self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion })?;
         Ok(outbox)
     }
 
-    /// Records the deletion of a key's last version in its object record, which is the only row
-    /// that an import consults.
-    fn retain_for_import(&self, outbox: &mut Outbox) {
-        for import in self.settings.subscriptions.of(Purpose::Import) {
-            if outbox.pending(import.id).next().is_none() {
-                outbox.push(
-                    self.times,
-                    vec![import.id],
-                    ChangeSummary::bare(EventKind::Delete, None),
-                );
-            }
-        }
+    fn replica_kind(
+        &self,
+        effect: &ReplicaEffect,
+        before: Option<&StoredObject>,
+        after: Option<&StoredObject>,
+    ) -> Option<EventKind> {
+        if effect.changes_metadata { self.metadata_kind(before, after) } else { effect.kind }
     }
 
     /// Counts the events that the committed write dropped.
@@ -284,6 +364,12 @@ impl ChangeRecorder {
         let inferred = differences.into_iter().find_map(|(differs, kind)| differs.then_some(kind));
         self.context.kind.filter(|kind| kind.is_metadata_change()).or(inferred)
     }
+}
+
+/// Removes the earlier deletions of a version. They were void, because the version still existed.
+fn drop_void_deletions(outbox: &mut Outbox) {
+    let is_deletion = |it: &ChangeSummary| it.kind.is_deletion();
+    outbox.entries.retain(|entry| !entry.summary.as_ref().is_some_and(is_deletion));
 }
 
 /// Returns the outbox with which a write starts.

@@ -23,6 +23,8 @@ pub enum ReplicationStatus {
     Pending,
     /// The version cannot be replicated, and is not retried.
     Failed,
+    /// The version is itself an exact replica.
+    Replica,
 }
 
 impl ReplicationStatus {
@@ -33,6 +35,7 @@ impl ReplicationStatus {
             Self::Completed => "COMPLETED",
             Self::Pending => "PENDING",
             Self::Failed => "FAILED",
+            Self::Replica => "REPLICA",
         }
     }
 }
@@ -43,6 +46,8 @@ pub struct DeliveryState {
     pub(super) outbox: Option<Box<Outbox>>,
     /// Whether the version that was looked up is the current version.
     pub(super) is_current: bool,
+    /// Whether bucket replication stored the version.
+    pub(super) is_replica: bool,
 }
 
 impl DeliveryState {
@@ -53,6 +58,9 @@ impl DeliveryState {
         bucket: &BucketRecord,
         record: &ObjectRecord,
     ) -> Option<ReplicationStatus> {
+        if self.is_replica {
+            return Some(ReplicationStatus::Replica);
+        }
         let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
         subscriptions.filter_map(|subscription| self.status_for(subscription, record)).max()
     }

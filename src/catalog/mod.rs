@@ -17,6 +17,7 @@
 
 mod body;
 mod change_recorder;
+mod change_stamper;
 mod checksum;
 mod classes;
 mod compat;
@@ -53,6 +54,7 @@ mod quotas;
 mod records;
 mod reencode;
 mod reencode_backlog;
+mod replicas;
 mod rotation;
 mod row_keys;
 mod rows;
@@ -105,6 +107,7 @@ pub use pack_state::{PackSettings, PackingStatus};
 pub use records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };
+pub use replicas::{ReplicaRights, ReplicaSender};
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
 pub use rows::{ChangeSummary, PendingChange};
 pub use service::{Catalog, CatalogLimits};
@@ -127,6 +130,11 @@ pub use write_hook::CatalogWriteHook;
 
 pub(crate) use key_generation::vault_key_version;
 pub(crate) use kms_attributes::{is_managed_key_id, key_name_of_id};
+pub(crate) use replicas::{
+    DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves, OutgoingReplica,
+    ReplicaChange, ReplicaData, ReplicaError, ReplicaOutcome, StagedReplica, VersionCoordinate,
+    VersionDigest, VersionStatus, is_staging_upload,
+};
 pub(crate) use values::PartialRead;
 
 #[doc(hidden)]

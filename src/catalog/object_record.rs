@@ -60,6 +60,20 @@ impl RecordUpdate {
         Self { object, inline, effect: Effect::Metadata, ..Self::default() }
     }
 
+    /// Returns an update that keeps the current version, or the tombstone, as it is.
+    pub(super) fn unchanged(current: Option<&ObjectRow>, inline: &Bytes) -> Self {
+        let Some((row, state)) = current.and_then(|row| Some((row, VersionState::of(row)?))) else {
+            return Self::default();
+        };
+        Self {
+            object: row.object.clone(),
+            inline: inline.clone(),
+            written: Some(row.written()),
+            version_state: Some(state),
+            effect: Effect::Metadata,
+        }
+    }
+
     /// Returns the new row, without an outbox. `blank` is a tombstone of the same bucket.
     pub(super) fn into_row(self, blank: &ObjectRow) -> NewRow<ObjectRow> {
         let Self { object, inline, written, version_state, .. } = self;
@@ -97,7 +111,9 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
-        if bucket.settings.records_changes() {
+        if bucket.settings.records_changes()
+            || self.context.as_ref().is_some_and(|it| it.is_replica())
+        {
             return Box::pin(self.update_subscribed_row(bucket, key, update, started_at)).await;
         }
         let empty = ObjectRow::tombstone(bucket.id, bucket.epoch);

@@ -74,6 +74,7 @@ impl OriginObject {
             lock: ObjectLock::default(),
             settings: ObjectSettings { tags: self.tags, written, ..ObjectSettings::default() },
             data_write: None,
+            stamps: None,
             class,
             encryption: None,
         }

@@ -76,9 +76,9 @@ impl Catalog {
         let (blank, shared) = (ObjectRow::blank(bucket), Arc::clone(&recorder));
         let build = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let update = update(current, inline)?;
-            let effect = update.effect;
-            let NewRow { record, inline } = update.into_row(&blank);
-            let outbox = shared.for_object(current, &record, effect)?.stored();
+            let effect = update.effect.clone();
+            let NewRow { mut record, inline } = update.into_row(&blank);
+            let outbox = shared.for_object(current, &mut record, &effect)?.stored();
             Ok::<_, RecordError>(NewRow { record: ObjectRow { outbox, ..record }, inline })
         };
         loop {

@@ -39,6 +39,12 @@ pub struct WriteContext {
 }
 
 impl WriteContext {
+    /// Returns whether the writes apply the changes of another cluster. Such writes preserve the
+    /// stamps of deletions even in a bucket without subscriptions.
+    pub(super) const fn is_replica(&self) -> bool {
+        matches!(self.source, ChangeSource::Replication | ChangeSource::Site(_))
+    }
+
     /// Returns the context of background work with this origin.
     #[must_use]
     pub fn of(source: ChangeSource) -> Self {

@@ -269,6 +269,28 @@ mutations! {
     OverflowNotStored = "overflow-not-stored",
     /// The deletion of a version is delivered although a concurrent change made it void.
     DeliverVoidDeletion = "deliver-void-deletion",
+    /// A replica replaces an unversioned object whatever their stamps.
+    ReplicaIgnoresStamps = "replica-ignores-stamps",
+    /// A local write's stamp does not exceed the stamp of the state that it replaces.
+    StampFromClock = "stamp-from-clock",
+    /// A stamp does not contain the term of the bucket's placement.
+    StampWithoutTerm = "stamp-without-term",
+    /// A change of an object's tags counts as a new write of its data.
+    MetadataStampsData = "metadata-stamps-data",
+    /// The write of a replica starts on arrival instead of at the sender's ticket.
+    ReplicaTicketIgnored = "replica-ticket-ignored",
+    /// A site does not pass a received deletion on to the other sites.
+    DeletionNotPassedOn = "deletion-not-passed-on",
+    /// The received deletion of an unknown version leaves no tombstone.
+    UnknownVersionDeletionIgnored = "unknown-version-deletion-ignored",
+    /// The object record is not rewritten for a replica that is older than the current version.
+    OlderReplicaNotLinked = "older-replica-not-linked",
+    /// A `null` version is accepted although a later `null` version was deleted.
+    NullFloorIgnored = "null-floor-ignored",
+    /// The orphan scanner assumes that no version is older than its data.
+    OldReplicaFreed = "old-replica-freed",
+    /// Garbage collection ignores the version rows of a key without an object record.
+    UnlinkedReplicaFreed = "unlinked-replica-freed",
     /// A node discards the changes of a subscription that it does not know yet.
     DiscardUnknownSubscription = "discard-unknown-subscription",
     /// An import stores the origin's object although a client has deleted the key.

@@ -11,6 +11,7 @@ use tracing::Instrument as _;
 
 use crate::audit;
 use crate::auth::{self, Authenticated, Authenticator, Payload};
+use crate::bucket_replication::exact::SUPPORT_HEADER;
 use crate::catalog::{Catalog, CatalogError};
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use crate::events::WatchHub;
@@ -158,8 +159,14 @@ impl S3Frontend {
             }
             Err(error) => ("Refused", Err(error)),
         };
-        let mut reply =
-            result.unwrap_or_else(|error| reply::error(&error, &method, &resource, &ids));
+        let mut reply = result.unwrap_or_else(|error| {
+            let mut reply = reply::error(&error, &method, &resource, &ids);
+            // The sender of an exact replica must not mistake this error for a lack of support.
+            if method == Method::POST {
+                reply::set(&mut reply, SUPPORT_HEADER, "1");
+            }
+            reply
+        });
         // Report the requested consistency level if the handler reported no level, for example
         // after an error.
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {

@@ -186,6 +186,8 @@ operations! {
     GetObjectLegalHold(object_lock);
     /// PUT /bucket/key?legal-hold
     PutObjectLegalHold(object_lock);
+    /// POST /bucket?quorate-replication and POST /bucket/key?quorate-replication
+    ReplicateObject(replicate_object);
     /// POST /bucket/key?restore
     RestoreObject(restore_object);
     /// POST /bucket/key?uploads
@@ -350,7 +352,7 @@ impl Operation {
     /// Returns the kind of body that the operation expects.
     pub(crate) const fn body_kind(&self) -> BodyKind {
         match self {
-            Self::PutObject(_) | Self::UploadPart(_) => BodyKind::Bytes,
+            Self::PutObject(_) | Self::UploadPart(_) | Self::ReplicateObject(_) => BodyKind::Bytes,
             Self::CompleteMultipartUpload(_) => BodyKind::Completion,
             _ => BodyKind::Document,
         }

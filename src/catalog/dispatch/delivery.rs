@@ -4,6 +4,7 @@ use async_trait::async_trait;
 
 use crate::catalog::outbox_state::OverflowPolicy;
 use crate::catalog::rows::PendingChange;
+use crate::catalog::version_name::VersionName;
 use crate::registry::BucketRecord;
 use crate::registry::settings::Subscription;
 use crate::types::Key;
@@ -20,6 +21,8 @@ pub struct DeliveryRequest<'a> {
     /// The change. A subscription that replicates objects receives only some of the unversioned
     /// changes of a key, so it must send the key's current state, whatever the kind of the change.
     pub change: &'a PendingChange,
+    /// The version in whose own row the change is recorded, if it is not in the object record.
+    pub version_row: Option<VersionName>,
 }
 
 /// The reason that a change was not delivered. The text is shown to operators, and must not contain

@@ -11,6 +11,7 @@ use crate::catalog::rows::{
     Entry, Failure, ObjectRow, Outbox, OutboxRow, PendingChange, VersionRow, parse_version_key,
 };
 use crate::catalog::service::{Catalog, ReplicationParams};
+use crate::catalog::version_name::VersionName;
 use crate::codec::decode_format;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
@@ -134,7 +135,7 @@ impl KeyDrain {
                 continue;
             }
             match entry.change() {
-                Some(change) => failures.extend(self.deliver(&change).await?),
+                Some(change) => failures.extend(self.deliver(&change, None).await?),
                 None => Box::pin(self.drain_overflow(entry.sequencer, failures)).await?,
             }
             self.delivered = entry.sequencer;
@@ -189,7 +190,7 @@ impl KeyDrain {
             outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
         for change in &changes {
             if change.sequencer > self.delivered {
-                let failure = self.deliver(change).await?;
+                let failure = self.deliver(change, None).await?;
                 // The object record remembers only the latest failures anyway.
                 failures.drain(..failures.len().saturating_sub(UNACKNOWLEDGED_MAX));
                 failures.extend(failure);
@@ -211,7 +212,7 @@ impl KeyDrain {
             outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
         for change in changes {
             if !change.summary.kind.is_deletion() || self.is_deleted(row).await? {
-                self.deliver(&change).await?;
+                self.deliver(&change, parse_version_key(&row.sort).map(|(_, name)| name)).await?;
             }
             self.acknowledge::<VersionRow>(row, change.sequencer, Vec::new()).await?;
         }
@@ -231,7 +232,11 @@ impl KeyDrain {
 
     /// Delivers one change, unless its subscription has been removed. Returns a failure if the
     /// target rejected the change permanently.
-    async fn deliver(&mut self, change: &PendingChange) -> Result<Option<Failure>, DrainError> {
+    async fn deliver(
+        &mut self,
+        change: &PendingChange,
+        version_row: Option<VersionName>,
+    ) -> Result<Option<Failure>, DrainError> {
         let current = self.catalog.registry.bucket_by_id(self.lane.bucket);
         self.bucket = current.ok_or(CatalogError::NoSuchBucket)?;
         let Some(subscription) = self.bucket.settings.subscriptions.get(self.lane.subscription)
@@ -239,7 +244,7 @@ impl KeyDrain {
             return Ok(None);
         };
         let (bucket, key) = (&*self.bucket, &self.key);
-        let request = DeliveryRequest { bucket, subscription, key, change };
+        let request = DeliveryRequest { bucket, subscription, key, change, version_row };
         let result = self.delivery.deliver(request).await;
         let (target, purpose) = (subscription.target.as_str(), subscription.purpose().name());
         let count = |result| DELIVERIES.with_label_values(&[target, purpose, result]).inc();

@@ -64,6 +64,17 @@ impl Catalog {
             origin,
             ..
         } = found;
+        Ok(ObjectReader { served, delivery, ..self.reader_of(bucket, record, location, inline)? })
+    }
+
+    /// Returns a reader for the data of an object whose record has been read.
+    pub(in crate::catalog) fn reader_of(
+        &self,
+        bucket: &BucketRecord,
+        head: ObjectRecord,
+        location: BodyLocation,
+        inline: Bytes,
+    ) -> Result<ObjectReader, CatalogError> {
         if let BodyLocation::Inline { crc, .. } = location
             && !crc.matches(&inline)
         {
@@ -71,17 +82,15 @@ impl Catalog {
                 reason: "the inline data does not match the checksum in the object record".into(),
             });
         }
-        let (blobs, n) = (self.blobs.clone(), usize::from(bucket.n));
         Ok(ObjectReader {
-            head: record,
-            served,
-            delivery,
-            blobs,
-            n,
-            routing: routing_of(bucket, key),
+            routing: routing_of(bucket, &head.key),
+            head,
+            served: ServiceLevel { level: bucket.level, degraded: false },
+            delivery: DeliveryState::default(),
+            blobs: self.blobs.clone(),
+            n: usize::from(bucket.n),
             location,
             inline,
-            origin,
         })
     }
 
@@ -140,10 +149,7 @@ impl ObjectReader {
         encryption: &Encryption,
         range: Range<u64>,
     ) -> Result<ByteStream, CatalogError> {
-        let sizes = match &self.head.parts[..] {
-            [] => vec![self.head.size],
-            parts => parts.iter().map(|part| part.size).collect(),
-        };
+        let sizes = encryption.body_sizes(self.head.size, &self.head.parts);
         let (key, bodies) = encryption.bodies(sizes)?;
         let (decryptor, stored) = Decryptor::new(key, bodies, range)?;
         Ok(decrypted(decryptor, self.read_stored(stored)))

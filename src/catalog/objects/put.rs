@@ -88,6 +88,7 @@ impl Catalog {
             data_write: None,
             class,
             encryption: stored.encryption,
+            stamps: None,
         };
         self.check_master_key_exists(metadata.encryption.as_deref())?;
         probe::crash_point("body stored, object record not written");

@@ -117,7 +117,8 @@ impl Catalog {
             let object = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
             let (headers, settings) = (headers.clone(), change(&object.settings)?);
             let data_write = Some(row.original_write());
-            let object = Some(StoredObject { headers, settings, data_write, ..object });
+            let object =
+                Some(StoredObject { headers, settings, data_write, stamps: None, ..object });
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
         self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await

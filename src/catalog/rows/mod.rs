@@ -3,6 +3,7 @@
 
 mod object;
 mod outbox;
+mod stamps;
 mod upload;
 mod version;
 mod version_state;
@@ -15,6 +16,7 @@ pub(super) use object::{
 };
 pub use outbox::{ChangeSummary, PendingChange};
 pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
+pub(super) use stamps::{ChangeStamp, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};

@@ -19,6 +19,7 @@ use crate::registry::settings::StorageClass;
 use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
 
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
+use super::stamps::Stamps;
 use crate::types::{BucketId, ByteCount, Key, UploadId};
 
 /// The location of an object's data.
@@ -94,6 +95,9 @@ pub(crate) struct StoredObject {
     /// The encryption metadata, or `None` for a plaintext object.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     pub(crate) encryption: Option<Box<Encryption>>,
+    /// The logical stamps of a replica, or of an object in a bucket that is replicated.
+    #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stamps: Option<Box<Stamps>>,
 }
 
 impl StoredObject {
@@ -112,8 +116,10 @@ impl StoredObject {
     /// Returns the format number of a record that holds this object. Each number makes the releases
     /// that would misread the object reject the record: they would serve ciphertext, or report a
     /// packed object as corrupt.
-    pub(super) const fn format_number(&self) -> u16 {
+    pub(super) fn format_number(&self) -> u16 {
         match self.body {
+            _ if self.stamps.is_some() => OUTBOX_FORMAT,
+            _ if self.encryption.as_deref().is_some_and(Encryption::is_received) => OUTBOX_FORMAT,
             BodyLocation::Packed(_) => 3,
             _ if self.is_encrypted() => 2,
             _ => 1,

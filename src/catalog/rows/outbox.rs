@@ -21,6 +21,9 @@ use crate::registry::BucketRecord;
 use crate::registry::settings::{EventKind, SubscriptionId};
 use crate::replication::Record;
 
+use super::VersionName;
+use super::stamps::Stamps;
+
 /// The format number of a row that has an outbox. Older releases reject it instead of dropping the
 /// outbox.
 pub(in crate::catalog) const OUTBOX_FORMAT: u16 = 4;
@@ -113,6 +116,13 @@ pub(crate) struct Outbox {
     pub(in crate::catalog) entries: Vec<Entry>,
     #[serde(rename = "f", default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::catalog) failures: Vec<Failure>,
+    /// The stamps of the latest deletion of the unversioned object or of this version, if the
+    /// bucket exchanges replicas.
+    #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) deleted: Option<Box<Stamps>>,
+    /// The newest `null` version that was deleted or replaced, if the bucket exchanges replicas.
+    #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) null_floor: Option<VersionName>,
 }
 
 impl Outbox {

@@ -72,7 +72,7 @@ impl From<u16> for NewPart {
 }
 
 /// A stored part.
-pub(super) struct StoredPart {
+pub(in crate::catalog) struct StoredPart {
     pub(in crate::catalog) summary: PartSummary,
     pub(in crate::catalog) body: BodyLocation,
     pub(in crate::catalog) salt: Option<Salt>,
@@ -120,7 +120,7 @@ impl Uploads<'_> {
     }
 
     /// Writes the row of an upload or a part. `started_at` is the start time of the request.
-    pub(super) async fn write_upload(
+    pub(in crate::catalog) async fn write_upload(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -287,7 +287,7 @@ impl Uploads<'_> {
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
-    pub(super) async fn scan_parts(
+    pub(in crate::catalog) async fn scan_parts(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -130,7 +130,11 @@ impl Catalog {
                 return Err(CatalogError::DeleteMarker { version: id, modified, asked: requested });
             };
             let id = bucket.is_versioned().then_some(id);
-            let delivery = DeliveryState { outbox: current.outbox, is_current };
+            let delivery = DeliveryState {
+                outbox: current.outbox,
+                is_current,
+                is_replica: object.is_replica(),
+            };
             return Ok(FoundVersion {
                 object,
                 inline,

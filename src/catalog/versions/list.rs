@@ -57,7 +57,7 @@ pub struct ListedVersion {
     /// The write of the object record that was listed. It is set only for the current version.
     pub(in crate::catalog) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
-    name: VersionName,
+    pub(in crate::catalog) name: VersionName,
 }
 
 impl ListedVersion {

@@ -49,7 +49,11 @@ struct Recording {
 }
 
 /// Returns the row key of a version of `key`.
-pub(super) fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -> RowKey {
+pub(in crate::catalog) fn version_row(
+    bucket: &BucketRecord,
+    key: &Key,
+    name: VersionName,
+) -> RowKey {
     version_row_of(&object_name(&object_row(bucket, key)), name)
 }
 
@@ -119,9 +123,9 @@ impl Catalog {
             let VersionUpdate { source, stored } = update(current)?;
             let mut record = VersionRow { source, stored, ..blank.clone() };
             record.outbox = match &recording {
-                Some(Recording { recorder, version, deleted }) => {
-                    recorder.for_version((current, &record), *version, deleted.as_deref())?.stored()
-                }
+                Some(Recording { recorder, version, deleted }) => recorder
+                    .for_version((current, &mut record), *version, deleted.as_deref())?
+                    .stored(),
                 None => current.and_then(|row| row.outbox.clone()),
             };
             Ok(NewRow { record, inline: Bytes::new() })
@@ -132,7 +136,7 @@ impl Catalog {
     }
 
     /// Reads a version from its row. Returns `None` if the version was deleted or has no row.
-    pub(super) async fn read_version_row(
+    pub(in crate::catalog) async fn read_version_row(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

@@ -11,6 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
 
 use super::event_kind::EventKind;
 use super::notification::NotificationRule;
@@ -183,6 +184,7 @@ impl Subscription {
             // its tombstone while a third site still has the object and is about to send it.
             (SubscriptionRules::Site, ChangeSource::Site(sender)) => {
                 *sender != self.target
+                    && !is_planted(Mutation::DeletionNotPassedOn)
                     && matches!(change.kind, EventKind::Delete | EventKind::Expire)
             }
             (SubscriptionRules::Site, _) => change.kind != EventKind::Transition,

@@ -114,6 +114,10 @@ const REQUESTS: &[(&str, &str)] = &[
     ("PUT", "/bucket?website"),
     ("DELETE", "/bucket?website"),
     ("POST", "/bucket/key?restore"),
+    (
+        "POST",
+        "/bucket?quorate-replication=hello-0000000000000000000000000000000000000000000000000000000000000000",
+    ),
     ("GET", "/bucket?acl"),
     ("PUT", "/bucket?acl"),
     ("GET", "/bucket?cors"),

@@ -134,6 +134,9 @@ actions! {
     PutObjectVersionAcl "PutObjectVersionAcl" OwnObject Owner OfObject(Permission::WriteAcp);
     PutObjectVersionTagging "PutObjectVersionTagging" Object Write Neither;
     PutReplicationConfiguration "PutReplicationConfiguration" Bucket Owner Neither;
+    ReplicateDelete "ReplicateDelete" Key Write Neither;
+    ReplicateObject "ReplicateObject" Key Write Neither;
+    ReplicateTags "ReplicateTags" Key Write Neither;
     RestoreObject "RestoreObject" Object Read Neither;
     /// Sets the tags of a new object. An ACL that allows writing the object also allows tagging it.
     TagNewObject "PutObjectTagging" Key Write OfBucket(Permission::Write);
@@ -277,6 +280,7 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutObjectRetention(_) => Action::PutObjectRetention,
         Operation::GetObjectLegalHold(_) => Action::GetObjectLegalHold,
         Operation::PutObjectLegalHold(_) => Action::PutObjectLegalHold,
+        Operation::ReplicateObject(request) => request.action(),
         Operation::RestoreObject(_) => Action::RestoreObject,
         Operation::ListParts(_) => Action::ListMultipartUploadParts,
         Operation::AbortMultipartUpload(_) => Action::AbortMultipartUpload,

@@ -46,6 +46,7 @@ pub(crate) mod object_tagging;
 pub(crate) mod ownership_controls;
 pub(crate) mod public_access_block;
 pub(crate) mod put_object;
+pub(crate) mod replicate_object;
 pub(crate) mod restore_object;
 pub(crate) mod upload_part;
 pub(crate) mod upload_part_copy;

@@ -1,6 +1,7 @@
 //! The router, which selects an operation from the method, bucket, key and sub-resource. It does no
 //! I/O.
 
+use crate::bucket_replication::exact::QUERY_PARAMETER;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 
@@ -70,6 +71,7 @@ pub(crate) enum Route {
     PutObjectRetention,
     GetObjectLegalHold,
     PutObjectLegalHold,
+    ReplicateObject,
     RestoreObject,
     CreateMultipartUpload,
     UploadPart,
@@ -194,6 +196,9 @@ pub(crate) fn route(request: &Request) -> Route {
     match (&request.bucket, &request.key) {
         (None, None) if method == "GET" && sub.is_none() => Route::ListBuckets,
         (None, _) => Route::NotAllowed,
+        _ if method == "POST" && sub.is_none() && request.query.has(QUERY_PARAMETER) => {
+            Route::ReplicateObject
+        }
         (Some(_), None) => bucket_route(request, method, sub),
         (Some(_), Some(_)) => object_route(request, method, sub),
     }
