@@ -23,7 +23,7 @@ use crate::catalog::rows::{ObjectRow, StoredObject};
 use crate::catalog::service::Catalog;
 use crate::catalog::write_context::WriteContext;
 use crate::causality::HybridTime;
-use crate::env::{Mutation, is_planted, probe};
+use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::BucketRecord;
 use crate::registry::settings::{ChangeSource, DefaultKey, StorageAmount, SubscriptionId};
 use crate::types::Key;
@@ -69,7 +69,6 @@ impl Catalog {
             Box::pin(self.follow_rotation(bucket, key, stored, *original)).await;
         }
         self.check_master_key_exists(metadata.encryption.as_deref())?;
-        probe::crash_point("imported body stored, object record not written");
         let new = RecordUpdate { object: Some(metadata), inline, ..RecordUpdate::default() };
         let source = ChangeSource::Import(import.target.clone());
         let catalog = self.with_context(WriteContext::of(source));
