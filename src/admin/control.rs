@@ -1,7 +1,10 @@
 //! The interface between the admin API and the node that serves it.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 
+use crate::bucket_replication::Replicator;
 use crate::env::UnixMillis;
 use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, Website};
@@ -77,6 +80,11 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Returns the component that imports buckets, or `None` if this node has none.
     fn importer(&self) -> Option<std::sync::Arc<crate::import::Importer>> {
+        None
+    }
+
+    /// Returns the replicator, or `None` if this node does not support bucket replication.
+    fn replicator(&self) -> Option<&Arc<Replicator>> {
         None
     }
 

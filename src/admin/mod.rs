@@ -27,6 +27,7 @@ mod ranges;
 mod rate_limits;
 mod rebuild;
 mod repair;
+mod replication;
 mod router;
 mod secret;
 mod workers;

@@ -39,6 +39,7 @@ mod rate_limits;
 mod redundancy;
 mod reencoding;
 mod repair;
+mod replication;
 mod report;
 mod ring;
 mod secret;
@@ -165,6 +166,9 @@ enum Command {
     /// Create, list, show, configure or delete buckets
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Show, verify or resync the replication of buckets to other S3 endpoints
+    #[command(subcommand)]
+    Replication(replication::ReplicationCommand),
     /// Inspect objects, or list degraded and lost objects
     #[command(subcommand)]
     Object(object::ObjectCommand),
@@ -270,6 +274,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Workers => workers::run(&admin()?, output).await,
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
+        Command::Replication(command) => replication::run(&admin()?, command, output).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,

@@ -77,6 +77,7 @@ const ASSETS: &[Asset] = assets![
     "preview.js",
     "rate-limits.js",
     "repair.js",
+    "replication.js",
     "ring-picture.js",
     "ring.js",
     "roles.js",

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
+use crate::bucket_replication::Replicator;
 use crate::catalog::{
     BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
     GcSettings, StorageClasses,
@@ -219,6 +220,8 @@ pub struct Node {
     pub(super) certificate: OnceLock<Tls>,
     /// The sites, which [`Node::sites`] creates.
     pub(super) sites: OnceLock<crate::sites::Sites>,
+    /// The replicator of buckets, which is set when the dispatcher starts.
+    pub(super) replicator: OnceLock<Arc<Replicator>>,
     /// The monitor that counts degraded, unreadable and lost objects.
     pub object_monitor: Arc<ObjectMonitor>,
     /// The feed of changes for listeners and waiting reads.
@@ -306,6 +309,7 @@ impl Node {
             certificate: OnceLock::new(),
             importer: OnceLock::new(),
             sites: OnceLock::new(),
+            replicator: OnceLock::new(),
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();

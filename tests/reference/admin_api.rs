@@ -18,6 +18,9 @@ use crate::admin::{
     RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange, SecretReport,
     SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
+use crate::bucket_replication::{
+    ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
+};
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 use crate::generated::source::{Source, callee, string_literal};
@@ -66,12 +69,13 @@ const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 8] {
+fn operations() -> [(&'static str, Vec<Operation>); 9] {
     [
         ("cluster", cluster_operations()),
         ("membership", membership_operations()),
         ("repair", repair_operations()),
         ("buckets", bucket_operations()),
+        ("bucket replication", replication_operations()),
         ("objects", object_operations()),
         ("encryption", encryption_operations()),
         ("credentials", credential_operations()),
@@ -248,6 +252,39 @@ fn bucket_operations() -> Vec<Operation> {
         )
         .body::<GrantRequest>()
         .returns::<BucketInfo>(),
+    ]
+}
+
+fn replication_operations() -> Vec<Operation> {
+    vec![
+        op("get /v1/replication", "replication", "Get the replication state of all buckets.")
+            .returns::<ReplicationReport>(),
+        op(
+            "get /v1/buckets/{name}/replication",
+            "bucketReplication",
+            "Get the replication state of a bucket.",
+        )
+        .returns::<ReplicationReport>(),
+        op(
+            "post /v1/buckets/{name}/replication/verify",
+            "verifyReplication",
+            "Start comparing a bucket with its destinations on this node.",
+        )
+        .body::<VerifyReplicasRequest>()
+        .returns::<ReplicaVerification>(),
+        op(
+            "get /v1/buckets/{name}/replication/verify",
+            "replicationVerification",
+            "Get this node's latest comparison of a bucket with its destinations.",
+        )
+        .returns::<ReplicaVerification>(),
+        op(
+            "post /v1/buckets/{name}/replication/resync",
+            "resyncReplication",
+            "Queue every object that a bucket's replication rules select.",
+        )
+        .body::<ResyncRequest>()
+        .returns::<ReplicationReport>(),
     ]
 }
 

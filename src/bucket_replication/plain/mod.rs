@@ -35,6 +35,8 @@ use crate::client::TransportError;
 use crate::client::s3::{RemoteError, RemoteHead, S3Client};
 use crate::registry::settings::{EventKind, ReplicationRule, Tags};
 
+use super::replicator::{UNREADABLE, is_readable_by_owner};
+
 pub(super) use comparison::compare;
 pub(super) use upload::OpenUploads;
 
@@ -266,7 +268,7 @@ impl PlainDelivery<'_> {
         remote: &Remote,
     ) -> Result<(), PlainError> {
         let DeliveryRequest { bucket, key, change, .. } = self.request;
-        self.check_encryption(&reader.head)?;
+        self.check_replicable(&reader.head)?;
         self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).boxed().await?;
         let mut headers = headers::of_object(&reader.head, rule, change.sequencer);
         headers.extend(self.lock_headers(&reader.head).boxed().await?);
@@ -283,7 +285,10 @@ impl PlainDelivery<'_> {
         }
     }
 
-    fn check_encryption(&self, record: &ObjectRecord) -> Result<(), PlainError> {
+    fn check_replicable(&self, record: &ObjectRecord) -> Result<(), PlainError> {
+        if !is_readable_by_owner(self.request.bucket, record) {
+            return Err(PlainError::Unreplicable(UNREADABLE));
+        }
         match record.encryption.as_deref() {
             Some(it) if it.kept_by == MasterKeyRef::Client => Err(PlainError::Unreplicable(
                 "the object is encrypted with a customer-provided key, which is not stored",

@@ -10,6 +10,7 @@ import { CLASSES, LEVELS } from './bucket.js';
 import { sh } from './commands.js';
 import { exactBytes, parseBytes } from './format.js';
 import { rateLimitSetting } from './rate-limits.js';
+import { replicationSetting } from './replication.js';
 import { call, request } from './s3.js';
 
 const absent = (error) => (error.status === 404 && error.code !== 'NoSuchBucket' && error.code !== 'NOT_FOUND' ? null : Promise.reject(error));
@@ -189,6 +190,11 @@ const logging = {
     { label: 'Partition the keys', path: 'LoggingEnabled.TargetObjectKeyFormat.PartitionedPrefix.PartitionDateSource', options: orNone(PARTITIONS, 'no') }],
 };
 
+const replication = {
+  ...ofS3({ resource: 'replication', root: 'ReplicationConfiguration', put: 'put-bucket-replication', flag: '--replication-configuration', remove: 'delete-bucket-replication' }),
+  ...replicationSetting,
+};
+
 const tags = {
   title: 'Tags', about: 'Tags are key-value pairs that help you organize buckets.',
   ...ofS3({ resource: 'tagging', root: 'Tagging', put: 'put-bucket-tagging', flag: '--tagging', remove: 'delete-bucket-tagging' }),
@@ -196,4 +202,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, replication, tags };

@@ -100,6 +100,8 @@ export async function show(page) {
   const [name, setting] = offered.find(([it]) => it === page.parameters.setting) ?? [];
   const link = (it, title) => h('a', { href: to('settings', { bucket: bucket.name, setting: it }), 'aria-current': it === name && 'page' }, title);
   const content = await (setting ? editorCard(bucket, setting, page.reload) : generalCard(bucket, page.reload)).catch(problem);
+  const status = await setting?.status?.(bucket, page.reload).catch(problem);
   fill(page.root, bucketHeading(bucket, 'settings'), h('div.beside', null,
-    h('nav.side', { 'aria-label': 'Settings' }, link(undefined, 'General'), offered.map(([it, { title }]) => link(it, title))), content));
+    h('nav.side', { 'aria-label': 'Settings' }, link(undefined, 'General'), offered.map(([it, { title }]) => link(it, title))),
+    status ? h('div.stack', null, status, content) : content));
 }

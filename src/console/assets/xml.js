@@ -24,13 +24,14 @@ const LISTS = {
   // One list for both, as their order tells which is newer.
   'ListVersionsResult/DeleteMarker': 'Versions',
   'ListVersionsResult/Version': 'Versions',
+  'ReplicationConfiguration/Rule': 'Rules',
   'Rule/NoncurrentVersionTransition': 'NoncurrentVersionTransitions',
   'Rule/Transition': 'Transitions',
   'ServerSideEncryptionConfiguration/Rule': 'Rules',
 };
 /** Elements that only wrap a list, and the name of the list's items. */
 const WRAPPED_ITEMS = { RoutingRules: 'RoutingRule', TagSet: 'Tag' };
-const NUMBER = /^(Size|PartNumber|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
+const NUMBER = /^(Size|PartNumber|Priority|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
 const TRUTH = /^(Is\w+|BucketKeyEnabled|ExpiredObjectDeleteMarker|(Block|Ignore|Restrict)Public\w+)$/;
 
 function read(element) {

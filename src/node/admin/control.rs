@@ -22,6 +22,7 @@ use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
 use crate::catalog::ReplicaContents;
+use crate::bucket_replication::Replicator;
 use crate::env::{Monotonic, UnixMillis};
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
@@ -255,6 +256,10 @@ impl ClusterControl for AdminBackend {
 
     fn importer(&self) -> Option<Arc<crate::import::Importer>> {
         self.node.importer.get().cloned()
+    }
+
+    fn replicator(&self) -> Option<&Arc<Replicator>> {
+        self.node.replicator.get()
     }
 
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
