@@ -33,7 +33,8 @@ fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminErr
 }
 
 fn parsed<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, AdminError> {
-    let invalid = |rejection: JsonRejection| AdminError::new(ErrorKind::Invalid, rejection.body_text());
+    let invalid =
+        |rejection: JsonRejection| AdminError::new(ErrorKind::Invalid, rejection.body_text());
     body.map(|Json(body)| body).map_err(invalid)
 }
 

@@ -11,16 +11,18 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
-use crate::catalog::{Catalog, Delivery, DeliveryError, DeliveryRequest, ObjectRecord};
+use crate::catalog::{
+    Catalog, Delivery, DeliveryError, DeliveryRequest, ObjectRecord, ReplicationStatus,
+};
 use crate::client::outbound::Connector;
 use crate::client::s3::S3Client;
 use crate::client::{Credentials, Endpoint};
 use crate::env::Monotonic;
-use crate::registry::settings::{Acl, GroupGrants, Permission, Subscription};
+use crate::registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
 use crate::registry::{BucketRecord, Target};
 
 use super::exact::{ExactError, ExactPeer, send_change};
-use super::plain::{OpenUploads, PlainDelivery, existing};
+use super::plain::{OpenUploads, PlainDelivery, PlainError, existing};
 use super::reports::ReplicationMode;
 use super::verification::Verifications;
 
@@ -77,7 +79,8 @@ impl Replicator {
         let (support, is_exact) = match (probed, support) {
             // An exact replica needs the same versioning state, and cannot name a KMS key.
             (Ok(peer), _) => {
-                let has_key = subscription.replication_rules().iter().any(|it| it.kms_key.is_some());
+                let has_key =
+                    subscription.replication_rules().iter().any(|it| it.kms_key.is_some());
                 (Support::Exact, peer.is_versioned == bucket.is_versioned() && !has_key)
             }
             // A faulty proxy in front of a known Quorate cluster must not cause inexact copies.
@@ -122,22 +125,32 @@ impl Replicator {
         Ok(destination)
     }
 
-    /// Rejects an object of another account that the bucket owner cannot read, as S3 does. Without
-    /// an ownership setting, the bucket owner can grant itself access to every object.
-    async fn check_ownership(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let DeliveryRequest { bucket, key, change, .. } = request;
-        if bucket.settings.ownership.is_none() || !bucket.settings.heeds_acls() {
-            return Ok(());
+    /// Returns whether a change must be sent. The source is read only if the answer depends on it.
+    async fn is_admitted(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
+        let DeliveryRequest { bucket, subscription, key, change } = request;
+        let (rules, kind) = (subscription.replication_rules(), change.summary.kind);
+        let skips_replicas = |rule: &ReplicationRule| {
+            kind.is_metadata_change() && rule.form.replica_modifications == Some(false)
+        };
+        if !has_foreign_objects(bucket) && !rules.iter().any(skips_replicas) {
+            return Ok(true);
         }
-        let found = self.catalog.head_object(bucket, key, change.summary.version).boxed().await;
-        let found = existing(found).map_err(|error| DeliveryError::Retry(error.to_string()))?;
-        match found {
-            Some((record, _)) if !is_readable_by_owner(bucket, &record) => {
-                Err(DeliveryError::Permanent(UNREADABLE.to_owned()))
-            }
-            _ => Ok(()),
+        let found = self.catalog.head_with_delivery(bucket, key, change.summary.version);
+        let found = existing(found.boxed().await).map_err(PlainError::from)?;
+        let Some((record, _, delivery)) = found else { return Ok(true) };
+        if !is_readable_by_owner(bucket, &record) {
+            return Err(DeliveryError::Permanent(UNREADABLE.to_owned()));
         }
+        let rule = ReplicationRule::applicable(rules, key.as_str(), &record.settings.tags);
+        let is_replica = delivery.status(bucket, &record) == Some(ReplicationStatus::Replica);
+        Ok(!(is_replica && rule.is_some_and(skips_replicas)))
     }
+}
+
+/// Returns whether other accounts can own objects that the bucket owner cannot read. Without an
+/// ownership setting, the bucket owner can grant itself access to every object.
+fn has_foreign_objects(bucket: &BucketRecord) -> bool {
+    bucket.settings.ownership.is_some() && bucket.settings.heeds_acls()
 }
 
 /// The reason that an object fails [`is_readable_by_owner`].
@@ -147,8 +160,7 @@ pub(super) const UNREADABLE: &str =
 /// Returns whether the owner of `bucket` can obtain the data of `record`.
 pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord) -> bool {
     let grants = |acl: &Acl| acl.grants(Some(&bucket.owner), Permission::Read, GroupGrants::Heeded);
-    bucket.settings.ownership.is_none()
-        || !bucket.settings.heeds_acls()
+    !has_foreign_objects(bucket)
         || record.settings.owner.as_ref().is_none_or(|owner| *owner == bucket.owner)
         || record.settings.acl.as_ref().is_some_and(grants)
 }
@@ -156,12 +168,14 @@ pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord)
 #[async_trait]
 impl Delivery for Replicator {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
+        if !self.is_admitted(request).await? {
+            return Ok(());
+        }
         let connected = self.connect(request.bucket, request.subscription).await;
         let (destination, mode) = connected.map_err(DeliveryError::Retry)?;
         let catalog = &self.catalog;
         match mode {
             ReplicationMode::Exact => {
-                self.check_ownership(request).await?;
                 send_change(catalog, &destination.peer, request).boxed().await?;
             }
             ReplicationMode::Plain => {

@@ -61,7 +61,10 @@ impl Replicator {
             }
             replications.extend(join_all(states).await);
         }
-        Ok(ReplicationReport { replications, unresponsive_nodes: backlogs.unresponsive.len() as u64 })
+        Ok(ReplicationReport {
+            replications,
+            unresponsive_nodes: backlogs.unresponsive.len() as u64,
+        })
     }
 
     async fn state(

@@ -81,7 +81,8 @@ impl Replicator {
             targets: Vec::new(),
         };
         let (id, report) = (bucket.id, Arc::new(Mutex::new(initial.clone())));
-        let run = Arc::clone(self).verify(bucket, subscriptions, request.clone(), Arc::clone(&report));
+        let run =
+            Arc::clone(self).verify(bucket, subscriptions, request.clone(), Arc::clone(&report));
         let task = context.tasks.spawn("replication verification", run.boxed());
         jobs.insert(id, Job { request, report, _task: task });
         Ok(initial)

@@ -65,7 +65,8 @@ pub(super) async fn run(
             Report::formatted(output, &report, render_status)
         }
         ReplicationCommand::Verify { bucket, target, repair } => {
-            let (path, request) = (path(&bucket) + "/verify", VerifyReplicasRequest { target, repair });
+            let (path, request) =
+                (path(&bucket) + "/verify", VerifyReplicasRequest { target, repair });
             let mut report: ReplicaVerification = admin.post(&path, &request).await?;
             let (clock, mut pause) = (OsClock::new(), POLL_MIN);
             while report.running {
@@ -85,7 +86,9 @@ pub(super) async fn run(
             let (path, request) = (path(&bucket) + "/resync", ResyncRequest { target });
             let report: ReplicationReport = admin.post(&path, &request).await?;
             Report::formatted(output, &report, |_| {
-                format!("Started a resync of {bucket}.\nNext: quorate replication status {bucket}\n")
+                format!(
+                    "Started a resync of {bucket}.\nNext: quorate replication status {bucket}\n"
+                )
             })
         }
     }
@@ -128,7 +131,11 @@ fn render_status(report: &ReplicationReport) -> String {
             describe_state(state),
         ]);
         if let Some(error) = &state.last_error {
-            let _ = writeln!(notes, "{} to {} failed and will retry: {error}", state.bucket, state.target);
+            let _ = writeln!(
+                notes,
+                "{} to {} failed and will retry: {error}",
+                state.bucket, state.target
+            );
         }
     }
     if report.unresponsive_nodes > 0 {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::bucket_replication::{Replicator, backfill_worker};
 use crate::catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
+use crate::client::outbound::HyperConnector;
 use crate::registry::settings::Purpose;
 
 use super::start::Node;
@@ -38,7 +40,12 @@ impl Node {
 
 /// Creates the production deliveries of a node, and starts its dispatcher.
 pub(super) fn start(node: &Arc<Node>) {
-    let deliveries = Deliveries::default();
-    node.workers.start([crate::bucket_replication::backfill_worker(node.catalog.clone())]);
+    let mut deliveries = Deliveries::default();
+    let replicator = node.replicator.get_or_init(|| {
+        let connector = HyperConnector::new(Arc::clone(&node.seams.clock));
+        Arc::new(Replicator::new(node.catalog.clone(), Arc::new(connector)))
+    });
+    deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
+    node.workers.start([backfill_worker(node.catalog.clone())]);
     node.start_dispatcher(Arc::new(deliveries));
 }

@@ -27,7 +27,10 @@ const fn mode_name(mode: RetentionMode) -> &'static str {
 
 impl PlainDelivery<'_> {
     /// Returns the headers that lock a new replica of `record`.
-    pub(super) async fn lock_headers(&self, record: &ObjectRecord) -> Result<HeaderMap, PlainError> {
+    pub(super) async fn lock_headers(
+        &self,
+        record: &ObjectRecord,
+    ) -> Result<HeaderMap, PlainError> {
         let mut headers = HeaderMap::new();
         if let Some(retention) = self.active_retention(record) {
             set(&mut headers, MODE, mode_name(retention.mode));
@@ -69,13 +72,19 @@ impl PlainDelivery<'_> {
         }
         for (resource, document) in changes {
             let request = S3Request::new(Method::PUT, key).query(resource, "");
-            self.client.execute(request.optional_query("versionId", version).bytes(document)).await?;
+            self.client
+                .execute(request.optional_query("versionId", version).bytes(document))
+                .await?;
         }
         Ok(())
     }
 
     /// Returns the subresources and documents that give `head` the locks of `record`.
-    fn lock_changes(&self, record: &ObjectRecord, head: &RemoteHead) -> Vec<(&'static str, String)> {
+    fn lock_changes(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+    ) -> Vec<(&'static str, String)> {
         let mut changes = Vec::new();
         if let Some(Retention { mode, until }) = self.active_retention(record) {
             let theirs = head.header(UNTIL).and_then(dates::parse_iso).unwrap_or_default();
@@ -93,7 +102,8 @@ impl PlainDelivery<'_> {
         }
         let status = record.lock.hold.map(|hold| if hold == LegalHold::On { "ON" } else { "OFF" });
         if let Some(status) = status.filter(|it| head.header(HOLD).unwrap_or("OFF") != *it) {
-            changes.push(("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>")));
+            changes
+                .push(("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>")));
         }
         changes
     }

@@ -148,7 +148,11 @@ impl Comparer<'_> {
         Err(RemoteError::Malformed("the listing does not end".to_owned()))
     }
 
-    async fn confirm(&self, keys: &[Key], result: &mut ReplicaComparison) -> Result<(), PlainError> {
+    async fn confirm(
+        &self,
+        keys: &[Key],
+        result: &mut ReplicaComparison,
+    ) -> Result<(), PlainError> {
         let mut reads = Vec::new();
         for key in keys {
             reads.push(self.examine(key).boxed());
@@ -189,7 +193,8 @@ impl Comparer<'_> {
                 _ => return Ok(Finding::Retained),
             },
         };
-        let has_changed = self.current(key).await?.as_ref().map(digest) != ours.as_ref().map(digest);
+        let has_changed =
+            self.current(key).await?.as_ref().map(digest) != ours.as_ref().map(digest);
         Ok(if has_changed { Finding::Pending } else { Finding::Differs(kind) })
     }
 

@@ -86,7 +86,11 @@ pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
 }
 
 /// Returns the headers that create a replica of `record`, except for its locks.
-pub(super) fn of_object(record: &ObjectRecord, rule: &ReplicationRule, sequencer: u64) -> HeaderMap {
+pub(super) fn of_object(
+    record: &ObjectRecord,
+    rule: &ReplicationRule,
+    sequencer: u64,
+) -> HeaderMap {
     let mut headers = stored(record);
     set(&mut headers, VERSION, &version_of(record));
     set(&mut headers, SEQUENCER, &format!("{sequencer:016X}"));

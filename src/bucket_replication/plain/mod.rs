@@ -125,7 +125,9 @@ impl Remote {
         let mut condition = HeaderMap::new();
         match self {
             Self::Present(head) => {
-                condition.extend(head.headers.get("etag").map(|it| (http::header::IF_MATCH, it.clone())));
+                condition.extend(
+                    head.headers.get("etag").map(|it| (http::header::IF_MATCH, it.clone())),
+                );
             }
             Self::Absent => {
                 condition.insert(http::header::IF_NONE_MATCH, http::HeaderValue::from_static("*"));
@@ -274,7 +276,9 @@ impl PlainDelivery<'_> {
         headers.extend(self.lock_headers(&reader.head).boxed().await?);
         let condition = remote.condition();
         match self.upload(&reader, &headers, &condition).boxed().await {
-            Err(PlainError::Remote(error)) if !condition.is_empty() && may_be_conditional(&error) => {
+            Err(PlainError::Remote(error))
+                if !condition.is_empty() && may_be_conditional(&error) =>
+            {
                 // If nothing changed, the destination does not support the condition.
                 match Remote::read(self.client, key.as_str()).await?.condition() == condition {
                     true => self.upload(&reader, &headers, &HeaderMap::new()).boxed().await,
@@ -317,7 +321,10 @@ impl PlainDelivery<'_> {
     }
 
     /// Returns the destination's versions that are replicas of `version`, with their IDs.
-    async fn replicas_of(&self, version: VersionId) -> Result<Vec<(String, RemoteHead)>, PlainError> {
+    async fn replicas_of(
+        &self,
+        version: VersionId,
+    ) -> Result<Vec<(String, RemoteHead)>, PlainError> {
         let (key, version) = (self.request.key.as_str(), version.to_string());
         let (mut replicas, mut after, mut examined) = (Vec::new(), None, 0);
         loop {

@@ -225,7 +225,9 @@ impl PlainDelivery<'_> {
         let key = self.request.key.as_str();
         if let Some(id) = transfer.upload_id.clone() {
             match self.client.list_parts(key, &id).await {
-                Ok(parts) => return Ok((id, parts.into_iter().map(|it| (it.number, it)).collect())),
+                Ok(parts) => {
+                    return Ok((id, parts.into_iter().map(|it| (it.number, it)).collect()));
+                }
                 Err(error) if error.code() == "NoSuchUpload" => transfer.upload_id = None,
                 Err(error) => return Err(error),
             }

@@ -21,8 +21,8 @@ use crate::admin::{
 use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
-use crate::catalog::ReplicaContents;
 use crate::bucket_replication::Replicator;
+use crate::catalog::ReplicaContents;
 use crate::env::{Monotonic, UnixMillis};
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;

@@ -286,9 +286,9 @@ fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
             rule.id
         )));
     }
-    if [rule.form.kms_objects, rule.form.replica_modifications].contains(&Some(false)) {
-        let message = "Objects with SSE-KMS and changes to replicas are always replicated, so \
-                       SourceSelectionCriteria cannot be Disabled. Nothing was changed.";
+    if rule.form.kms_objects == Some(false) {
+        let message = "Objects encrypted with SSE-KMS are always replicated, so \
+                       SseKmsEncryptedObjects cannot be Disabled. Nothing was changed.";
         return Err(S3Error::with(Code::NotImplemented, message));
     }
     Ok(())
