@@ -227,6 +227,21 @@ pub trait ClusterControl: Send + Sync + 'static {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support users and roles"))
     }
 
+    /// Returns the sites, or `None` if this node does not support them.
+    fn sites(&self) -> Option<crate::sites::Sites> {
+        None
+    }
+
+    /// Returns the URLs at which other sites can probably reach this cluster's S3 port.
+    fn s3_endpoints(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the cipher for stored secrets that a cluster with this `cluster.secret` uses.
+    fn cipher_of_secret(&self, _cluster_secret: &str) -> Option<crate::registry::SecretBox> {
+        None
+    }
+
     /// Imports users, groups, policies and access keys into one account atomically.
     async fn import_iam(&self, _request: IamImportRequest) -> Result<IamImportReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node cannot import identities"))

@@ -16,6 +16,7 @@ mod control;
 mod disks;
 mod encryption;
 mod error;
+mod export;
 mod iam_import;
 mod identity;
 mod imports;
@@ -30,6 +31,7 @@ mod repair;
 mod replication;
 mod router;
 mod secret;
+mod sites;
 mod workers;
 
 #[cfg(test)]
@@ -49,6 +51,7 @@ pub use encryption::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use error::{AdminError, ErrorKind};
+pub use export::{ExportRequest, RestoreReport, RestoreRequest};
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,
@@ -84,6 +87,7 @@ pub use repair::{
 };
 pub use router::{AdminToken, routes};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
+pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 
 #[doc(hidden)]

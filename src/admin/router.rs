@@ -109,6 +109,8 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::disks::routes())
         .merge(super::object_health::routes())
         .merge(super::secret::routes())
+        .merge(super::sites::routes())
+        .merge(super::export::routes())
         .merge(super::iam_import::routes())
         .merge(super::identity::routes())
         .merge(super::imports::routes())

@@ -21,6 +21,7 @@ mod config_source;
 mod disk;
 mod encryption;
 mod endpoints;
+mod export;
 mod health;
 mod hints;
 mod iam_import;
@@ -45,6 +46,7 @@ mod ring;
 mod secret;
 mod server;
 mod signing;
+mod site;
 mod status;
 mod table;
 mod transfers;
@@ -139,7 +141,7 @@ enum Command {
     ///
     /// To load them into the current shell, run: eval "$(quorate env)"
     Env(ConfigSource),
-    /// Initialize a new cluster
+    /// Initialize a new cluster, or export or import its buckets, settings, identities and keys
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Show cluster health and the state of each node (exit code 3 for a warning, 4 if critical)
@@ -185,6 +187,9 @@ enum Command {
     /// Configure encryption at rest and manage encryption keys
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// Manage sites, which are clusters that share buckets, identities and settings
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Rotate the cluster secret
     #[command(subcommand)]
     Secret(secret::SecretCommand),
@@ -281,6 +286,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Identity(command) => identity::run(&admin()?, command, output).await,
         Command::ImportIam(args) => iam_import::run(&admin()?, args, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
+        Command::Site(command) => Box::pin(site::run(admin()?, command, output)).await,
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
         Command::Kv(command) => Box::pin(kv::run(command, output)).await,

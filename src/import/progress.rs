@@ -16,7 +16,7 @@ use super::error::ImportError;
 use super::importer::Importer;
 
 /// The prefix of the name of a progress document. The bucket ID follows it.
-pub(super) const DOCUMENT_PREFIX: &str = "import:";
+pub(super) const DOCUMENT_PREFIX: &str = "local/import:";
 /// Maximum number of problems that a pass describes.
 const PROBLEMS_MAX: usize = 20;
 /// Maximum length of the key and of the reason of a problem, in characters.

@@ -61,7 +61,7 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The key of the local row that stores the last advertised address.
 const ADVERTISED: &[u8] = b"advertised";
 /// The derivation label of the key that encrypts stored credentials and encryption keys.
-const STORED_SECRETS: &str = "stored secrets";
+pub(super) const STORED_SECRETS: &str = "stored secrets";
 /// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
 const CONNECTIONS_MIN: usize = 16;
 /// Divisor for the admin port's share of the connection budget. That share is reserved regardless
@@ -411,6 +411,7 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
 /// Applies the settings for healing and range splits, and starts packing and the Vault watcher.
 fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()> {
     node.topology.configure_healing(config.repair.healing());
+    node.publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
     node.start_importer();

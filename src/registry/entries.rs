@@ -174,6 +174,7 @@ fn without_nonce(text: &str) -> Option<serde_json::Value> {
     value.as_object_mut()?.remove("nonce");
     if let Some(account) = value.get_mut("account").and_then(serde_json::Value::as_object_mut) {
         account.remove("revision");
+        account.remove("sessions_from");
     }
     Some(value)
 }

@@ -23,6 +23,7 @@ mod entries;
 mod entry_swap;
 mod error;
 mod exchange;
+mod export;
 mod fencing;
 mod freshness;
 pub mod iam;
@@ -34,6 +35,7 @@ mod rate_limits;
 mod records;
 mod replicated_tables;
 mod replication_rules;
+mod restore;
 mod root;
 mod rows;
 mod secret_box;
@@ -55,6 +57,7 @@ pub use entries::{
     BucketEntry, CredentialEntry, Entry, EntryDigest, EntryKey, Manifest, RowVersion, StoredEntry,
 };
 pub use error::RegistryError;
+pub use export::{ExportError, ExportFile, ExportProtection};
 pub use iam::Principal;
 pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
 pub use losses::{LossRecords, ShardId};
@@ -63,6 +66,7 @@ pub use records::{
     BucketName, BucketRecord, Credential, InvalidBucketName, LevelNotAllowed,
     MAX_REPLICATION_FACTOR, OwnerId, Versioning,
 };
+pub use restore::{OnConflict, RestoreAction, RestorePlan, RestoredEntry};
 pub use root::RootChange;
 pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};

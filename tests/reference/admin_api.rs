@@ -29,6 +29,8 @@ use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Trans
 
 #[path = "admin_identities.rs"]
 mod identities;
+#[path = "admin_sites.rs"]
+mod sites;
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -50,7 +52,7 @@ const MONITORING: [(&str, &str, &str, &str); 4] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 12] = [
     (
         "/v1/accounts/{account}",
         "account",
@@ -65,13 +67,17 @@ const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
     ("/v1/accounts/{account}/access-keys/{name}", "name", "The access key ID."),
     ("/v1/buckets/{name}", "name", "The bucket name."),
     ("/v1/keys/{id}", "id", "The access key ID."),
+    ("/v1/sites/{name}", "name", "The site name."),
+    ("/v1/site/disabled-keys/{id}", "id", "The access key ID."),
     ("/v1/nodes/{name}", "name", "The member's name or node ID."),
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 9] {
+fn operations() -> [(&'static str, Vec<Operation>); 11] {
     [
         ("cluster", cluster_operations()),
+        ("export", sites::export_operations()),
+        ("sites", sites::site_operations()),
         ("membership", membership_operations()),
         ("repair", repair_operations()),
         ("buckets", bucket_operations()),

@@ -503,6 +503,18 @@ impl ClusterControl for AdminBackend {
         self.retire_generation(request).await
     }
 
+    fn sites(&self) -> Option<crate::sites::Sites> {
+        Some(self.node.sites().clone())
+    }
+
+    fn s3_endpoints(&self) -> Vec<String> {
+        self.node.s3_endpoints()
+    }
+
+    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<crate::registry::SecretBox> {
+        super::sites::cipher_of_secret(cluster_secret)
+    }
+
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         self.node.check_secret()?;
         Ok((self.node.directory.clone(), self.node.seams.clock.wall()))

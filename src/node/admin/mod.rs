@@ -22,6 +22,7 @@ mod partitions;
 mod rebuild_approval;
 mod repair;
 mod secret_rotation;
+mod sites;
 pub(super) mod status;
 mod survival;
 pub(super) mod traffic;

@@ -264,6 +264,20 @@ health_codes! {
             differs. The finding is critical on the node whose secret is wrong.",
         action: "Restart the misconfigured nodes with the secret of the other members. During a \
             rotation, also set the old secret as `cluster.previous_secret`.";
+    SiteChangesLost = "SITE_CHANGES_LOST", Warning,
+        meaning: "Another site was promoted to principal by force, and did not have the latest \
+            changes to buckets, identities or settings. This site has discarded those changes.",
+        action: "Repeat the changes that `quorate site list` shows, especially deletions of \
+            credentials. Then run `quorate site acknowledge` at this site.";
+    SiteRegistryStale = "SITE_REGISTRY_STALE", Warning,
+        meaning: "This site has not synchronized its buckets, identities and settings with the \
+            principal site for 30 seconds, or cannot apply one of the principal's changes.",
+        action: "Run `quorate site list`, which names the cause.";
+    SiteUnreachable = "SITE_UNREACHABLE", Warning,
+        meaning: "Another site has not responded for 5 seconds. Its buckets are unavailable. If it \
+            is the principal, buckets, identities and settings cannot change.",
+        action: "Restore the site or the network, or correct the site's endpoints with \
+            `quorate site set`. If the site is lost, run `quorate site failover`.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",

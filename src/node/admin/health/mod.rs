@@ -14,6 +14,7 @@ mod objects;
 pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;
+mod sites;
 
 #[cfg(test)]
 mod codes_tests;
