@@ -127,7 +127,7 @@ impl Replicator {
 
     /// Returns whether a change must be sent. The source is read only if the answer depends on it.
     async fn is_admitted(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
-        let DeliveryRequest { bucket, subscription, key, change } = request;
+        let DeliveryRequest { bucket, subscription, key, change, .. } = request;
         let (rules, kind) = (subscription.replication_rules(), change.summary.kind);
         let skips_replicas = |rule: &ReplicationRule| {
             kind.is_metadata_change() && rule.form.replica_modifications == Some(false)

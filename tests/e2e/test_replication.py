@@ -111,7 +111,8 @@ def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):
     it = pair(versioned=True)
     for body in (b"old 1", b"old 2"):
         it.s3.put_object(Bucket=it.bucket, Key="old", Body=body)
-    replicate(it.s3, it.bucket, rule(it.arn, ExistingObjectReplication=ENABLED))
+    where = {"Bucket": it.arn, "StorageClass": "REDUCED_REDUNDANCY"}
+    replicate(it.s3, it.bucket, rule(it.arn, Destination=where, ExistingObjectReplication=ENABLED))
     it.s3.put_object(Bucket=it.bucket, Key="a/../b +%?é", Body=b"odd", Metadata={"m": "1"}, Tagging="t=1")
     large = put_parts(it.s3, it.bucket, "large", [5 * MIB, 3])
     it.s3.delete_object(Bucket=it.bucket, Key="old")
@@ -120,6 +121,7 @@ def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):
     assert history(it.remote, it.copy) == history(it.s3, it.bucket)
     assert stored(it.remote, it.copy) == {"a/../b +%?é": b"odd", "large": large}
     assert (status_of(it.s3, it.bucket, "large"), status_of(it.remote, it.copy, "large")) == ("COMPLETED", "REPLICA")
+    assert it.remote.head_object(Bucket=it.copy, Key="large")["StorageClass"] == "REDUCED_REDUNDANCY"
     assert verify(it.node, it.bucket) == (0, {})
 
     lost = it.remote.head_object(Bucket=it.copy, Key="large")["VersionId"]

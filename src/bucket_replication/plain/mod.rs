@@ -163,8 +163,8 @@ impl PlainDelivery<'_> {
     }
 
     async fn round(&self) -> Result<(), PlainError> {
-        let DeliveryRequest { bucket, subscription, key, change } = self.request;
-        let (kind, version) = (change.summary.kind, change.summary.version);
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        let version = change.summary.version;
         let current = self.open(None).await?;
         let is_current = |it: &ObjectReader| it.head.version == version;
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
@@ -175,7 +175,7 @@ impl PlainDelivery<'_> {
             return history;
         }
         // The row of a version is delivered after the object record, so nothing follows it.
-        let is_ordered = kind != EventKind::Delete && !kind.is_metadata_change();
+        let is_ordered = self.request.version_row.is_none();
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
         if is_ordered && later.boxed().await? {
             return history;
@@ -212,7 +212,7 @@ impl PlainDelivery<'_> {
             None => return Ok(()),
         }
         // Another node may have delivered a later change before this write arrived.
-        let DeliveryRequest { bucket, subscription, key, change } = self.request;
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
         let now = existing(self.catalog.head_object(bucket, key, None).boxed().await)?;
         if now.map(|(record, _)| headers::digest(&record)) == sent {
             return Ok(());

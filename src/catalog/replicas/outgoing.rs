@@ -150,7 +150,10 @@ impl Catalog {
             ..deletion(name, Stamps::default())
         };
         match object {
-            Some(object) => {
+            Some(mut object) => {
+                let (rules, tags) = (subscription.replication_rules(), &object.settings.tags);
+                let rule = ReplicationRule::applicable(rules, key.as_str(), tags);
+                object.class = rule.and_then(|rule| rule.storage_class).unwrap_or(object.class);
                 Box::pin(self.with_object(bucket, marker, object, inline)).await.map(Some)
             }
             None => Ok(Some(without_data(marker))),
