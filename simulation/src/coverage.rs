@@ -36,6 +36,7 @@ pub const POINTS: &[&str] = &[
     "partition verified, tombstones not purged yet",
     "previous replicas merged, catch-up not recorded",
     "purge watermark raised, nothing erased yet",
+    "replica stored, not linked",
     "row durable",
     "rows handed off but not deleted",
     "segment synced but rows not yet derived",

@@ -64,7 +64,12 @@ impl Catalog {
             origin,
             ..
         } = found;
-        Ok(ObjectReader { served, delivery, ..self.reader_of(bucket, record, location, inline)? })
+        Ok(ObjectReader {
+            served,
+            delivery,
+            origin,
+            ..self.reader_of(bucket, record, location, inline)?
+        })
     }
 
     /// Returns a reader for the data of an object whose record has been read.
@@ -91,6 +96,7 @@ impl Catalog {
             n: usize::from(bucket.n),
             location,
             inline,
+            origin: None,
         })
     }
 
