@@ -88,6 +88,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         None
     }
 
+    /// Returns the operations on targets, or `None` if this node does not support them.
+    fn targets(&self) -> Option<&dyn super::TargetControl> {
+        None
+    }
+
     /// Returns the server access logging setting of the bucket with this name.
     fn bucket_logging(&self, _name: &str) -> Option<AccessLogging> {
         None

@@ -32,6 +32,7 @@ mod replication;
 mod router;
 mod secret;
 mod sites;
+mod targets;
 mod workers;
 
 #[cfg(test)]
@@ -88,6 +89,7 @@ pub use repair::{
 pub use router::{AdminToken, routes};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
+pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 
 #[doc(hidden)]

@@ -105,6 +105,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::nodes::routes())
         .merge(super::rate_limits::routes())
         .merge(super::rebuild::routes())
+        .merge(super::targets::routes())
         .merge(super::replication::routes())
         .merge(super::disks::routes())
         .merge(super::object_health::routes())

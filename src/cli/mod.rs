@@ -49,6 +49,7 @@ mod signing;
 mod site;
 mod status;
 mod table;
+mod target;
 mod transfers;
 mod value_parsers;
 mod workers;
@@ -171,6 +172,9 @@ enum Command {
     /// Show, verify or resync the replication of buckets to other S3 endpoints
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
+    /// Manage the webhooks, brokers and S3 endpoints that receive events and replicas
+    #[command(subcommand)]
+    Target(target::TargetCommand),
     /// Inspect objects, or list degraded and lost objects
     #[command(subcommand)]
     Object(object::ObjectCommand),
@@ -280,6 +284,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
         Command::Replication(command) => replication::run(&admin()?, command, output).await,
+        Command::Target(command) => Box::pin(target::run(&admin()?, command, output)).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,

@@ -41,6 +41,9 @@ impl Node {
 /// Creates the production deliveries of a node, and starts its dispatcher.
 pub(super) fn start(node: &Arc<Node>) {
     let mut deliveries = Deliveries::default();
+    if let Some(notifier) = node.notifier.get() {
+        deliveries.0.insert(Purpose::Notification, Arc::new(notifier.clone()));
+    }
     let replicator = node.replicator.get_or_init(|| {
         let connector = HyperConnector::new(Arc::clone(&node.seams.clock));
         Arc::new(Replicator::new(node.catalog.clone(), Arc::new(connector)))

@@ -7,6 +7,7 @@
 //!    startup, and passed down.
 //! 2. A node serves no request until it has recovered its identity, its tables and its segments.
 
+mod brokers;
 pub mod config;
 
 mod addresses;
@@ -27,6 +28,7 @@ mod memory;
 mod metrics;
 mod minio_admin;
 mod minio_volume;
+mod notifications;
 mod peer_readiness;
 mod peers;
 mod preflight;
@@ -49,6 +51,7 @@ mod workers;
 
 pub use preflight::preflight;
 pub use rejoin::EmptyDirectory;
+pub(crate) use serve::serve_with_webhooks;
 pub use serve::{ServeOptions, serve};
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
 

@@ -24,6 +24,7 @@ use crate::iam::{IamConfig, IamFrontend};
 use crate::kv::{KvConfig, KvFrontend};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
+use crate::registry::Target;
 use crate::replication::{HintLimits, RepairSettings, Timeouts};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Frontend};
@@ -98,6 +99,14 @@ pub struct ServeOptions {
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
 pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
+    serve_with_webhooks(options, Vec::new()).await
+}
+
+/// Runs a node like [`serve`], and stores `webhooks` as targets before the node reports ready.
+pub(crate) async fn serve_with_webhooks(
+    options: ServeOptions,
+    webhooks: Vec<Target>,
+) -> anyhow::Result<()> {
     options.config.check()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
@@ -109,7 +118,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
             tracing::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(options, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, webhooks, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     running.stop().await;
@@ -126,7 +135,11 @@ struct RunningNode {
 }
 
 impl RunningNode {
-    async fn start(options: ServeOptions, hangups: Signal) -> anyhow::Result<Self> {
+    async fn start(
+        options: ServeOptions,
+        webhooks: Vec<Target>,
+        hangups: Signal,
+    ) -> anyhow::Result<Self> {
         let ServeOptions {
             config,
             drawn: generated,
@@ -183,6 +196,7 @@ impl RunningNode {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
             resources: initial_resources,
+            webhooks,
             ready,
         };
         node_environment
@@ -408,12 +422,14 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     }
 }
 
-/// Applies the settings for healing and range splits, and starts packing and the Vault watcher.
+/// Applies the settings for healing and range splits, and starts packing, the notifier and the
+/// Vault watcher.
 fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()> {
     node.topology.configure_healing(config.repair.healing());
     node.publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
+    node.start_notifier(config);
     node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);
@@ -516,6 +532,7 @@ async fn open_client_ports(
             bodies_max: max_concurrent_bodies(config),
         },
     )
+    .with_notifier(node.notifier.get().cloned())
     .with_watch_hub(node.watch_hub.clone());
     let rate_limiter = frontend.rate_limiter();
     super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;

@@ -218,6 +218,8 @@ pub struct Node {
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
+    /// The sender of event notifications, which is set before the dispatcher starts.
+    pub(super) notifier: OnceLock<crate::events::Notifier>,
     /// The sites, which [`Node::sites`] creates.
     pub(super) sites: OnceLock<crate::sites::Sites>,
     /// The replicator of buckets, which is set when the dispatcher starts.
@@ -307,6 +309,7 @@ impl Node {
             seams: environment,
             settings,
             certificate: OnceLock::new(),
+            notifier: OnceLock::new(),
             importer: OnceLock::new(),
             sites: OnceLock::new(),
             replicator: OnceLock::new(),

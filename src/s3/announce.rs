@@ -4,11 +4,19 @@
 //! costs one atomic load. The events use MinIO's names, because ListenBucketNotification is MinIO's
 //! API.
 
+use std::sync::Arc;
+
 use crate::catalog::{DeletionResult, ObjectRecord, VersionId};
-use crate::events::{Change, EventDetail, Feed, WatchHub};
-use crate::registry::OwnerId;
+use crate::events::{Change, EventDetail, EventRecord, Feed, WatchHub};
+use crate::registry::settings::SubscriptionRules;
+use crate::registry::{BucketRecord, OwnerId};
 
 use super::call::Call;
+
+/// Returns whether events report a stored header.
+fn is_reported((name, _): &&(String, String)) -> bool {
+    name == "content-type" || name.starts_with("x-amz-meta-")
+}
 
 impl Call {
     /// Announces that the request stored or changed `record`. `name` follows `s3:ObjectCreated:`.
@@ -19,6 +27,39 @@ impl Call {
     /// Announces that the request read `record`. `name` follows `s3:ObjectAccessed:`.
     pub(super) fn announce_read(&self, name: &str, record: &ObjectRecord) {
         self.announce_object(Feed::ObjectReads, ("ObjectAccessed", name), record);
+        if let Ok(bucket) = self.access.target().map(|permit| permit.bucket_for_lookup())
+            && !bucket.settings.subscriptions.is_empty()
+        {
+            self.notify_targets(bucket, name, record);
+        }
+    }
+
+    /// Passes a read to the bucket's notification targets, if a rule selects reads of the key.
+    #[cold]
+    fn notify_targets(&self, bucket: &Arc<BucketRecord>, name: &str, record: &ObjectRecord) {
+        let key = record.key.as_str();
+        let is_selected = bucket.settings.subscriptions.iter().any(|it| {
+            matches!(&it.rules, SubscriptionRules::Notification(rules)
+                if rules.iter().any(|rule| rule.may_select_reads(key)))
+        });
+        let Some(notifier) = self.shared.notifier.get().filter(|_| is_selected) else { return };
+        let headers: Vec<_> = record.headers.iter().filter(is_reported).cloned().collect();
+        let event = EventRecord {
+            name: &format!("s3:ObjectAccessed:{name}"),
+            time: self.shared.clock.wall(),
+            region: "",
+            configuration_id: "",
+            bucket: bucket.name.as_str(),
+            owner: &bucket.owner.0,
+            key,
+            version: record.version,
+            size: record.size,
+            etag: &record.etag,
+            headers: &headers,
+            sequencer: self.catalog().coordinator().site().now().0,
+            requester: Some(&self.requester(self.peer)),
+        };
+        notifier.notify_access(bucket, &event);
     }
 
     /// Announces that the request deleted `key` or one of its versions. `requested` is the version
@@ -48,9 +89,6 @@ impl Call {
 
     fn announce_object(&self, feed: Feed, (group, name): (&str, &str), record: &ObjectRecord) {
         let Some(hub) = self.listening_hub(feed) else { return };
-        let is_reported = |(name, _): &&(String, String)| {
-            name == "content-type" || name.starts_with("x-amz-meta-")
-        };
         let detail = EventDetail {
             size: record.size,
             etag: record.etag.clone(),

@@ -47,6 +47,8 @@ pub(crate) struct FrontendState {
     pub(crate) limiter: RateLimiter,
     /// The feed of changes, without which clients cannot listen.
     pub(crate) watch_hub: OnceLock<WatchHub>,
+    /// The sender of `s3:ObjectAccessed` events.
+    pub(crate) notifier: OnceLock<crate::events::Notifier>,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.

@@ -257,7 +257,7 @@ impl S3Error {
     }
 
     /// Creates a 501 error for a feature that requires the `strong` consistency level.
-    fn needs_strong(message: &str) -> Self {
+    pub(crate) fn needs_strong(message: &str) -> Self {
         let hint = "To change the level, run 'quorate bucket set NAME --level strong'. Nothing was \
              changed.";
         Self::with(Code::NotImplemented, format!("{message}. {hint}"))

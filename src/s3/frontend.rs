@@ -98,6 +98,7 @@ impl S3Frontend {
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
             watch_hub: OnceLock::new(),
+            notifier: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -107,6 +108,12 @@ impl S3Frontend {
     #[must_use]
     pub fn with_watch_hub(self, hub: WatchHub) -> Self {
         self.shared.watch_hub.get_or_init(|| hub);
+        self
+    }
+
+    /// Returns this frontend with the notifier that sends the events of its reads.
+    pub(crate) fn with_notifier(self, notifier: Option<crate::events::Notifier>) -> Self {
+        drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
         self
     }
 

@@ -124,6 +124,10 @@ operations! {
     PutBucketOwnershipControls(ownership_controls);
     /// DELETE /bucket?ownershipControls
     DeleteBucketOwnershipControls(ownership_controls);
+    /// GET /bucket?notification
+    GetBucketNotificationConfiguration(bucket_notification);
+    /// PUT /bucket?notification
+    PutBucketNotificationConfiguration(bucket_notification);
     /// GET /bucket?logging
     GetBucketLogging(bucket_logging);
     /// PUT /bucket?logging

@@ -31,6 +31,8 @@ use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Trans
 mod identities;
 #[path = "admin_sites.rs"]
 mod sites;
+#[path = "admin_targets.rs"]
+mod targets;
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -52,7 +54,7 @@ const MONITORING: [(&str, &str, &str, &str); 4] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 12] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 13] = [
     (
         "/v1/accounts/{account}",
         "account",
@@ -66,6 +68,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 12] = [
     ("/v1/accounts/{account}/oidc-providers/{name}", "name", "The provider's URL or ARN."),
     ("/v1/accounts/{account}/access-keys/{name}", "name", "The access key ID."),
     ("/v1/buckets/{name}", "name", "The bucket name."),
+    ("/v1/targets/{name}", "name", "The target's name."),
     ("/v1/keys/{id}", "id", "The access key ID."),
     ("/v1/sites/{name}", "name", "The site name."),
     ("/v1/site/disabled-keys/{id}", "id", "The access key ID."),
@@ -73,7 +76,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 12] = [
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 11] {
+fn operations() -> [(&'static str, Vec<Operation>); 12] {
     [
         ("cluster", cluster_operations()),
         ("export", sites::export_operations()),
@@ -82,6 +85,7 @@ fn operations() -> [(&'static str, Vec<Operation>); 11] {
         ("repair", repair_operations()),
         ("buckets", bucket_operations()),
         ("bucket replication", replication_operations()),
+        ("targets", targets::operations()),
         ("objects", object_operations()),
         ("encryption", encryption_operations()),
         ("credentials", credential_operations()),

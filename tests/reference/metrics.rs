@@ -28,6 +28,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Rate limits", &["rate_limit_"]),
     ("Audit log and access logs", &["audit_", "access_log_"]),
     ("Outbox", &["outbox_"]),
+    ("Event notifications", &["notification_"]),
     ("Bucket replication", &["replication_"]),
     ("Sites", &["site_"]),
     ("HTTP listeners", &["http_"]),

@@ -262,6 +262,10 @@ impl ClusterControl for AdminBackend {
         self.node.replicator.get()
     }
 
+    fn targets(&self) -> Option<&dyn crate::admin::TargetControl> {
+        Some(self)
+    }
+
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
         self.node.directory.bucket(name)?.settings.logging.clone()
     }

@@ -25,5 +25,6 @@ mod secret_rotation;
 mod sites;
 pub(super) mod status;
 mod survival;
+mod targets;
 pub(super) mod traffic;
 mod workers;

@@ -44,7 +44,7 @@ pub use event_kind::EventKind;
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};
-pub use notification::NotificationRule;
+pub use notification::{DestinationKind, EventSupport, NotificationRule};
 pub use placement::{Freeze, Placement, PlacementMode, SiteAccess, Verification};
 pub use placement_change::{PlacementChange, PlacementConflict};
 pub use policy::Policy;

@@ -101,6 +101,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("HEAD", "/bucket"),
     ("DELETE", "/bucket"),
     ("GET", "/bucket?location"),
+    ("GET", "/bucket?notification"),
+    ("PUT", "/bucket?notification"),
     ("GET", "/bucket?logging"),
     ("PUT", "/bucket?logging"),
     ("GET", "/bucket?versioning"),

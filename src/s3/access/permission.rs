@@ -117,6 +117,7 @@ actions! {
     PutBucketAcl "PutBucketAcl" Bucket Owner OfBucket(Permission::WriteAcp);
     PutBucketCors "PutBucketCORS" Bucket Owner Neither;
     PutBucketLogging "PutBucketLogging" Bucket Owner Neither;
+    PutBucketNotification "PutBucketNotification" Bucket Owner Neither;
     PutBucketObjectLockConfiguration "PutBucketObjectLockConfiguration" Bucket Owner Neither;
     PutBucketOwnershipControls "PutBucketOwnershipControls" Bucket Owner Neither;
     PutBucketPolicy "PutBucketPolicy" Bucket Owner Neither;
@@ -250,6 +251,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutBucketOwnershipControls(_) | Operation::DeleteBucketOwnershipControls(_) => {
             Action::PutBucketOwnershipControls
         }
+        Operation::GetBucketNotificationConfiguration(_) => Action::GetBucketNotification,
+        Operation::PutBucketNotificationConfiguration(_) => Action::PutBucketNotification,
         Operation::GetBucketLogging(_) => Action::GetBucketLogging,
         Operation::PutBucketLogging(_) => Action::PutBucketLogging,
         Operation::GetBucketVersioning(_) => Action::GetBucketVersioning,

@@ -33,7 +33,6 @@ impl GetBucketSetting {
             "inventory" => Action::GetInventoryConfiguration,
             "location" => Action::GetBucketLocation,
             "metrics" => Action::GetMetricsConfiguration,
-            "notification" => Action::GetBucketNotification,
             _ => Action::GetBucketRequestPayment,
         }
     }
@@ -56,7 +55,6 @@ impl GetBucketSetting {
                 }
                 xml
             }
-            "notification" => Xml::document("NotificationConfiguration"),
             "accelerate" => Xml::document("AccelerateConfiguration"),
             "requestPayment" => {
                 let mut xml = Xml::document("RequestPaymentConfiguration");

@@ -13,6 +13,7 @@ pub(crate) mod bucket_cors;
 pub(crate) mod bucket_encryption;
 pub(crate) mod bucket_lifecycle;
 pub(crate) mod bucket_logging;
+pub(crate) mod bucket_notification;
 pub(crate) mod bucket_policy;
 pub(crate) mod bucket_replication;
 pub(crate) mod bucket_settings;

@@ -24,7 +24,7 @@ const METADATA_BYTES_MAX: usize = 2048;
 
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
-const KNOWN_HEADERS: [&str; 71] = [
+const KNOWN_HEADERS: [&str; 72] = [
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -86,6 +86,7 @@ const KNOWN_HEADERS: [&str; 71] = [
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-server-side-encryption-customer-key",
     "x-amz-server-side-encryption-customer-key-md5",
+    "x-amz-skip-destination-validation",
     "x-amz-source-expected-bucket-owner",
     "x-amz-storage-class",
     "x-amz-tagging",

@@ -40,6 +40,8 @@ pub(crate) enum Route {
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
     DeleteBucketOwnershipControls,
+    GetBucketNotificationConfiguration,
+    PutBucketNotificationConfiguration,
     GetBucketLogging,
     PutBucketLogging,
     GetBucketVersioning,
@@ -131,14 +133,13 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
 ];
 
 /// Bucket settings that can be read but not configured.
-pub(crate) const BUCKET_SETTINGS: [&str; 8] = [
+pub(crate) const BUCKET_SETTINGS: [&str; 7] = [
     "accelerate",
     "analytics",
     "intelligent-tiering",
     "inventory",
     "location",
     "metrics",
-    "notification",
     "requestPayment",
 ];
 
@@ -254,6 +255,8 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "lifecycle") => Route::GetBucketLifecycleConfiguration,
         ("PUT", "lifecycle") => Route::PutBucketLifecycleConfiguration,
         ("DELETE", "lifecycle") => Route::DeleteBucketLifecycle,
+        ("GET", "notification") => Route::GetBucketNotificationConfiguration,
+        ("PUT", "notification") => Route::PutBucketNotificationConfiguration,
         ("GET", "logging") => Route::GetBucketLogging,
         ("PUT", "logging") => Route::PutBucketLogging,
         ("GET", "replication") => Route::GetBucketReplication,

@@ -278,6 +278,25 @@ health_codes! {
             is the principal, buckets, identities and settings cannot change.",
         action: "Restore the site or the network, or correct the site's endpoints with \
             `quorate site set`. If the site is lost, run `quorate site failover`.";
+    TargetBacklogFull = "TARGET_BACKLOG_FULL", Conditional,
+        meaning: "An event target has reached its limit of pending events. The finding is critical \
+            if the target rejects the writes that cause events, and a warning if it drops the events.",
+        action: "Repair the target, or raise its limit with \
+            `quorate target set NAME --backlog-limit NUMBER`.";
+    TargetBacklogHigh = "TARGET_BACKLOG_HIGH", Warning,
+        meaning: "An event target has reached half of its limit of pending events.",
+        action: "Repair the target, or raise its limit with \
+            `quorate target set NAME --backlog-limit NUMBER`.";
+    TargetFailing = "TARGET_FAILING", Warning,
+        meaning: "Deliveries to a target or a site fail, and a change has been pending for more than \
+            10 seconds. Pending changes are retried and are not lost.",
+        action: "Run `quorate target test NAME`. Repair the target, or correct its address or secret \
+            with `quorate target set NAME`.";
+    TargetLagging = "TARGET_LAGGING", Warning,
+        meaning: "A change has been pending for a target or a site for more than 5 minutes, although \
+            recent deliveries succeeded.",
+        action: "Check with `quorate target list` that the backlog shrinks. Otherwise the target is \
+            too slow, or keeps rejecting some keys.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",

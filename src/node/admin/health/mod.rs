@@ -15,6 +15,7 @@ pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;
 mod sites;
+mod targets;
 
 #[cfg(test)]
 mod codes_tests;

@@ -49,6 +49,7 @@ impl Node {
         findings.extend(vault::findings(peers));
         findings.extend(crate::node::audit::findings(peers));
         findings.extend(federation::findings(peers));
+        findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
         findings.extend(packing_finding(peers));
