@@ -198,6 +198,16 @@ groups:
         for: 1h
         annotations:
           summary: "This node cannot vote in Paxos rounds for strong keys. It regains its vote once all nodes are up at the same time."
+      - alert: QuorateImportStalled
+        expr: quorate_import_stalled > 0
+        for: 5m
+        annotations:
+          summary: "Imports that cannot finish: {{ $value }}. Run 'quorate bucket import status'."
+      - alert: QuorateImportOriginFailing
+        expr: increase(quorate_import_client_requests_total{result="failed"}[2m]) > 0
+        for: 2m
+        annotations:
+          summary: "Clients receive 503 because this node cannot read from the origin of an import. Run 'quorate bucket import status'."
       - alert: QuorateAuditLinesDropped
         expr: increase(quorate_audit_lines_dropped_total[15m]) > 0
         annotations:

@@ -710,6 +710,18 @@ pub const TABLE: &[Entry] = &[
         "a revoked token is accepted",
     ),
     test(
+        Mutation::ImportOverDeletion,
+        ("strong", "import::copy_never_replaces_a_write_or_a_deletion"),
+        1,
+        "an import revives a deleted key",
+    ),
+    test(
+        Mutation::ImportAfterEnd,
+        ("strong", "import::copy_in_flight_at_the_end_of_the_import_is_rejected"),
+        1,
+        "a late copy revives a deleted key",
+    ),
+    test(
         Mutation::OverwriteDropsOutbox,
         ("strong", "outbox::deletion_is_not_purged_before_it_is_delivered"),
         1,

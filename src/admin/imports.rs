@@ -33,6 +33,9 @@ pub struct StartImportRequest {
     /// Whether the import waits for the operator instead of ending after a clean comparison.
     #[serde(default)]
     pub manual_finish: bool,
+    /// Whether to import although an earlier import from the same target has ended.
+    #[serde(default)]
+    pub again: bool,
 }
 
 /// An import that has just been started.
@@ -130,10 +133,23 @@ async fn start(
     Path(name): Path<String>,
     request: Result<Json<StartImportRequest>, JsonRejection>,
 ) -> Result<Json<StartImportReport>, AdminError> {
-    let StartImportRequest { from, owner, bandwidth, manual_finish } = body(request)?;
+    let StartImportRequest { from, owner, bandwidth, manual_finish, again } = body(request)?;
     audit::parameter("from", &from);
     let (importer, (registry, _)) = (importer(&*control)?, control.identity_registry()?);
-    let warnings = Box::pin(importer.check_origin(&from)).await?;
+    let earlier = registry.bucket(&name).and_then(|bucket| importer.status(&bucket));
+    let warnings = match earlier.filter(|status| status.target == from) {
+        // The options of a running import can be changed while its origin is down.
+        Some(status) if !status.state.has_ended() => Vec::new(),
+        Some(_) if !again => {
+            let message = format!(
+                "the import of bucket '{name}' from '{from}' has ended, and a new import would \
+                 restore the objects that clients have deleted but the origin still has"
+            );
+            let next = format!("quorate bucket import {name} --from {from} --again");
+            return Err(AdminError::new(ErrorKind::Dangerous, message).next(next));
+        }
+        _ => Box::pin(importer.check_origin(&from)).await?,
+    };
     let created = registry.bucket(&name).is_none();
     if created {
         let owner = owner.clone().or_else(|| default_owner(&registry, &from));

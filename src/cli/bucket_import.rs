@@ -43,6 +43,9 @@ pub(super) struct ImportArgs {
     /// Keep using the origin after everything is copied, until 'quorate bucket import finish'
     #[arg(long)]
     manual_finish: bool,
+    /// Import although an earlier import from this target has ended, which restores deleted objects
+    #[arg(long)]
+    again: bool,
 }
 
 #[derive(Subcommand, Debug)]
@@ -88,10 +91,10 @@ pub(super) async fn run(
     args: ImportArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let ImportArgs { command, name, from, owner, bandwidth, manual_finish } = args;
+    let ImportArgs { command, name, from, owner, bandwidth, manual_finish, again } = args;
     let Some(command) = command else {
         let (name, from) = name.zip(from).context("specify a bucket and --from TARGET")?;
-        let request = StartImportRequest { from, owner, bandwidth, manual_finish };
+        let request = StartImportRequest { from, owner, bandwidth, manual_finish, again };
         let report: StartImportReport = admin.post(&path(&name), &request).await?;
         return Report::formatted(output, &report, render_start);
     };
@@ -100,7 +103,7 @@ pub(super) async fn run(
             && from.is_none()
             && owner.is_none()
             && bandwidth.is_none()
-            && !manual_finish,
+            && !(manual_finish || again),
         "a subcommand takes no options of a new import; to import a bucket that has the name of a \
          subcommand, run: quorate bucket import --from TARGET -- NAME"
     );

@@ -61,6 +61,7 @@ const ASSETS: &[Asset] = assets![
     "healing.js",
     "icon.svg",
     "identity.js",
+    "imports.js",
     "index.html",
     "integrity.js",
     "kv.js",

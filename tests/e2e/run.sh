@@ -283,12 +283,14 @@ install_go
 if wanted test_backups.py; then install_backups; fi
 if wanted test_console.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_audit_log.py test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
-if wanted test_minio_admin.py test_minio_import.py; then install_minio_client; fi
+if wanted test_minio_admin.py test_minio_import.py test_watching.py; then install_minio_client; fi
 if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_replication_minio.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_console_replication.py; then install_browser; fi
 if wanted test_notifications.py; then install_minio_client; fi
 if wanted test_brokers.py && [[ $* != *"not lengthy"* ]]; then install_brokers; fi
+if wanted test_bucket_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
+if wanted test_bucket_import.py; then install_browser; fi
 if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
 if wanted test_helm.py; then install_helm; fi
 if wanted test_kubernetes_tokens.py; then install_kubernetes; fi

@@ -297,7 +297,6 @@ def test_what_is_not_served_is_refused_by_name(mc, tmp_path):
         ("cp", "--storage-class", "COLD", tmp_path / "k", target): "storage class",
         ("ilm", "rule", "add", "--transition-days", "1", "--transition-tier", "T", "q/refusals"): "XML",
         ("sql", "--query", "select * from S3Object", "q/refusals/k.csv"): "select",
-        ("watch", "q/refusals"): "notifications are not supported",
         ("admin", "config", "get", "q", "region"): "quorate status",
         ("quota", "set", "q/refusals", "--size", "1GiB"): "quorate status",
     }.items():

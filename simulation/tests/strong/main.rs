@@ -7,6 +7,7 @@ mod changes;
 mod contention;
 mod corruption;
 mod harness;
+mod import;
 mod outages;
 mod outbox;
 mod races;

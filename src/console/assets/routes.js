@@ -17,6 +17,7 @@ export const PAGES = {
   credentials: { load: () => import('./credentials.js'), menu: 'Access keys', isForOperators: true },
   users: { load: () => import('./users.js'), menu: 'Identities', isForOperators: true },
   encryption: { load: () => import('./encryption.js'), menu: 'Encryption keys', isForOperators: true },
+  imports: { load: () => import('./imports.js'), menu: 'Imports', isForOperators: true },
   groups: { load: () => import('./groups.js'), under: 'users', isForOperators: true },
   policies: { load: () => import('./policies.js'), under: 'users', isForOperators: true },
   roles: { load: () => import('./roles.js'), under: 'users', isForOperators: true },
