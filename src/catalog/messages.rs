@@ -44,6 +44,8 @@ pub(super) enum CatalogRequest {
     Packing { bucket: BucketId },
     /// Return the queried extents that the local replicas of the object records reference.
     References { queries: Vec<ReferenceQuery> },
+    /// Returns the last local keys of a range of the key-value API.
+    LastKeys(super::values::LastKeysQuery),
     /// Returns the backlogs for which the node is responsible, in one bucket or in all buckets.
     Backlogs { bucket: Option<BucketId> },
     /// Returns up to `max` of the oldest keys in the node's outbox index.
@@ -89,6 +91,8 @@ pub(super) enum CatalogReply {
     References {
         extents: Vec<ExtentId>,
     },
+    /// The response to [`CatalogRequest::LastKeys`].
+    LastKeys(crate::replication::LastKeys),
     /// The response to [`CatalogRequest::Backlogs`].
     Backlogs {
         backlogs: Vec<SubscriptionBacklog>,

@@ -117,8 +117,9 @@ pub use uploads::{
     Uploads, UploadsPage,
 };
 pub use values::{
-    KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvStore, KvValueRead,
-    KvWriteReceipt, kv_after_prefix, kv_context_scope,
+    KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX, KV_VALUE_MAX, KvBase, KvBodyPermit, KvChange,
+    KvConditions, KvData, KvEntry, KvItem, KvPage, KvRead, KvScan, KvState, KvStore, KvTag, KvTags,
+    KvType, KvValueRead, KvWrite, KvWriteError, KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 pub use version_name::{InvalidVersionId, VersionId, VersionName};
 pub use versions::{
@@ -135,7 +136,7 @@ pub(crate) use replicas::{
     ReplicaChange, ReplicaData, ReplicaError, ReplicaOutcome, StagedReplica, VersionCoordinate,
     VersionDigest, VersionStatus, is_staging_upload,
 };
-pub(crate) use values::PartialRead;
+pub(crate) use values::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 
 #[doc(hidden)]
 pub use crate::aliases::catalog::*;

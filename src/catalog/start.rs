@@ -158,6 +158,7 @@ impl Catalog {
             request @ (CatalogRequest::Backlogs { .. }
             | CatalogRequest::PendingKeys { .. }
             | CatalogRequest::OverdueRows { .. }) => self.serve_outbox_request(request).await,
+            CatalogRequest::LastKeys(query) => self.local_last_keys(query).await,
             CatalogRequest::Lost { routing, sort } => {
                 self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }

@@ -66,6 +66,7 @@ impl WriteHook for CatalogWriteHook {
     ) -> Result<DataPresence, ReplicationError> {
         check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
+            super::values::index_expiry(change, batch);
             return Ok(DataPresence::All);
         }
         queue_garbage(change, self.context.date(), batch)?;

@@ -299,6 +299,12 @@ mutations! {
     ImportAfterEnd = "import-after-end",
     /// A condition in a shared Paxos round does not see the earlier writes of that round.
     BatchIgnoresEarlierWrites = "batch-ignores-earlier-writes",
+    /// A node reports an expired key as absent without writing a tombstone.
+    ExpiryNotRecorded = "expiry-not-recorded",
+    /// A replica includes another actor's increments in its own sum of a counter.
+    SumForeignIncrements = "sum-foreign-increments",
+    /// An update of a counter or a set removes the siblings that its gateway has not read.
+    UpdateRemovesUnobserved = "update-removes-unobserved",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -430,6 +430,7 @@ fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()>
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
     node.start_notifier(config);
+    node.workers.start([node.catalog.expiry_worker()]);
     node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);
@@ -562,6 +563,7 @@ async fn open_client_ports(
         },
     )
     .with_rate_limiter(rate_limiter)
+    .with_settings(&listeners.limits, config.s3.default_level)
     .with_watch_hub(node.watch_hub.clone());
     let kv = proxies.unveil(move |request| {
         let frontend = frontend.clone();

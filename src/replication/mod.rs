@@ -72,6 +72,7 @@ pub use replica::hooks::{
     Change, DataPresence, Guard, IncomingWrite, RowWrite, Verdict, WriteHook, WritePurpose,
 };
 pub use replica::key_intervals::{KeyIntervals, scan_ranges};
+pub(crate) use replica::last_keys::LastKeys;
 pub use replica::local::{HYBRID_TIME_KEY, Replica, ReplicaParts, Watcher};
 pub use replica::message::{QuorumStatus, REPLICA_SERVICE, ReadDetail, ScanVisibility};
 pub use replica::mode::{ReplicationMode, era_of};

@@ -154,6 +154,16 @@ pub enum KvMode {
 }
 
 impl KvMode {
+    /// Parses `siblings` or `strong`.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "siblings" => Some(Self::Siblings),
+            "strong" => Some(Self::Strong),
+            _ => None,
+        }
+    }
+
     fn is_siblings(&self) -> bool {
         *self == Self::Siblings
     }
