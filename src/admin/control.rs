@@ -73,6 +73,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         None
     }
 
+    /// Returns the usage of the key-value API in the bucket with this name.
+    async fn bucket_values(&self, _name: &str) -> Option<crate::registry::settings::StorageAmount> {
+        None
+    }
+
     /// Returns the operations on rate limits, or `None` if this node does not support them.
     fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
         None

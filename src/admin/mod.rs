@@ -78,7 +78,8 @@ pub use object_health::{
     ObjectPart, SkippedShard,
 };
 pub use ranges::{
-    BucketDetails, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
+    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival,
+    Tolerance,
 };
 pub use rate_limits::{BucketReport, BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::RebuildApproval;

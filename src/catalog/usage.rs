@@ -267,7 +267,12 @@ impl UsageCache {
             let age = received_at.since(count.started_at).as_millis();
             let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
             let Usage { objects, open_uploads } = count.usage;
-            CountResult::Counted(ShardUsage { amount: objects, open_uploads, values: count.values, age_millis })
+            CountResult::Counted(ShardUsage {
+                amount: objects,
+                open_uploads,
+                values: count.values,
+                age_millis,
+            })
         };
         slots.iter().map(result).collect()
     }
@@ -302,7 +307,8 @@ impl CountSlot {
             return Ok(());
         }
         let segment = keys.segment(&*coordinator.layout()?);
-        let (usage, values) = count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
+        let (usage, values) =
+            count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
         if keys.are_local(coordinator) {
             let duration = clock.monotonic().since(started_at);
             *self.last.lock() = Some(CachedCount { usage, values, started_at, duration });

@@ -3,8 +3,8 @@
 use clap::Subcommand;
 
 use crate::admin::{
-    BucketDetails, BucketInfo, BucketReport, BucketSummary, CreateBucketRequest, OPERATOR_OWNER_ID,
-    OwnerReport, SetBucketRequest, SetOwnerRequest,
+    BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary, CreateBucketRequest,
+    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
 };
 use crate::client::encode_component;
 use crate::registry::settings::{
@@ -155,8 +155,8 @@ pub(super) async fn run(
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
-            let report: BucketReport = admin.get(&path(&name)).await?;
-            Report::formatted(output, &report, |report| {
+            let overview: BucketOverview = admin.get(&path(&name)).await?;
+            Report::formatted(output, &overview, |BucketOverview { report, values }| {
                 let BucketReport { details, rate_limits, logging, website } = report;
                 let BucketDetails { bucket, redundancy } = details;
                 let survival =
@@ -164,7 +164,9 @@ pub(super) async fn run(
                 let logging = logging.as_ref().map(render_logging).unwrap_or_default();
                 let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
                 let settings = logging + &website.unwrap_or_default();
-                render_bucket(bucket, rate_limits) + &settings + &survival.unwrap_or_default()
+                render_details(bucket, rate_limits, *values)
+                    + &settings
+                    + &survival.unwrap_or_default()
             })
         }
         BucketCommand::Set { name, level, class, quota, rate_limits } => {
@@ -245,6 +247,27 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
 
 /// Renders the details of one bucket.
 pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
+    render_details(bucket, rate_limits, None)
+}
+
+/// Renders the usage of a bucket. `values` is the part of it that belongs to the key-value API.
+fn render_usage(total: StorageAmount, values: Option<StorageAmount>) -> String {
+    let values = values.unwrap_or_default();
+    let line = |name: &str, StorageAmount { bytes, objects }, unit: &str| {
+        format!("  {name:<13} {} in {}\n", ByteCount(bytes), counted(objects, unit))
+    };
+    match (values.objects, total - values) {
+        (0, _) => line("Usage", total, "object"),
+        (_, StorageAmount { objects: 0, .. }) => line("Usage", values, "key"),
+        (_, objects) => line("Usage", objects, "object") + &line("KV usage", values, "key"),
+    }
+}
+
+fn render_details(
+    bucket: &BucketInfo,
+    rate_limits: &RateLimits,
+    values: Option<StorageAmount>,
+) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
@@ -269,9 +292,7 @@ pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> St
         ("ID", bucket.id.to_string()),
     ];
     let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
-    let usage = bucket.holds.map_or_else(String::new, |StorageAmount { bytes, objects }| {
-        format!("  {:<13} {} in {}\n", "Usage", ByteCount(bytes), counted(objects, "object"))
-    });
+    let usage = bucket.holds.map_or_else(String::new, |total| render_usage(total, values));
     let uploads =
         bucket.open_uploads.filter(|open| open.uploads > 0).map_or_else(String::new, |open| {
             let bytes = ByteCount(open.bytes);

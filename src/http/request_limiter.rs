@@ -64,7 +64,8 @@ impl RequestLimiter {
         let small = requests_max.saturating_mul(SMALL_PER_REQUEST).min(Semaphore::MAX_PERMITS);
         let (slots, small) = (Semaphore::new(requests_max), Semaphore::new(small));
         let waiting = requests_max.saturating_mul(WAITING_PER_REQUEST).min(Semaphore::MAX_PERMITS);
-        let waiting = matches!(listener, "kv" | "kv.tls").then(|| Arc::new(Semaphore::new(waiting)));
+        let waiting =
+            matches!(listener, "kv" | "kv.tls").then(|| Arc::new(Semaphore::new(waiting)));
         Self { listener, slots: Arc::new(slots), small: Arc::new(small), waiting }
     }
 

@@ -220,13 +220,15 @@ struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     fn start(call: Call<'a>) -> Self {
-        let (deadline, (bytes, degraded)) = (deadline_in(call.clock, START_TIMEOUT), <_>::default());
+        let (deadline, (bytes, degraded)) =
+            (deadline_in(call.clock, START_TIMEOUT), <_>::default());
         Self { call, deadline, bytes, degraded }
     }
 
     fn admit(&self, operation: Operation, key: &Key) -> Result<(), KvError> {
         if self.call.clock.monotonic() >= self.deadline {
-            let message = "the request ran out of time before this operation started; send it again";
+            let message =
+                "the request ran out of time before this operation started; send it again";
             return Err(KvError::new(Kind::SlowDown, message).outcome(Outcome::None));
         }
         self.call.admit(operation, key)
@@ -235,7 +237,8 @@ impl<'a> Progress<'a> {
     /// Returns whether the response has room for the values of `state`.
     fn has_room_for(&self, state: &KvState) -> bool {
         let size: usize = state.items.iter().map(|item| item.read.value.len()).sum();
-        let add = |used: usize| (used == 0 || used + size <= KV_PAGE_BYTES_MAX).then_some(used + size);
+        let add =
+            |used: usize| (used == 0 || used + size <= KV_PAGE_BYTES_MAX).then_some(used + size);
         self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
@@ -278,7 +281,9 @@ impl<'a> Progress<'a> {
         let ttl = document.ttl.map(|seconds| headers::check_ttl(Some(seconds))).transpose()?;
         let context = document.context.as_deref();
         let base = context.map(|it| request::decode_context(it, call.bucket, &key)).transpose()?;
-        let Some(change) = document.into_change()? else { return self.get(&key, &conditions).await };
+        let Some(change) = document.into_change()? else {
+            return self.get(&key, &conditions).await;
+        };
         let (kind, own_items) = (change.kind(), usize::from(change != KvChange::Delete));
         let mut write = KvWrite::new(change, call.level);
         (write.base, write.conditions, write.ttl) = (base.into(), conditions, ttl);

@@ -107,7 +107,13 @@ impl KvFrontend {
         let waiting = WaitingReads::new(catalog.clone(), Limits::default().waiting_max());
         let shared =
             FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
-        Self { shared: Arc::new(shared), limiter, watch_hub: None, waiting, default_level: Level::Strong }
+        Self {
+            shared: Arc::new(shared),
+            limiter,
+            watch_hub: None,
+            waiting,
+            default_level: Level::Strong,
+        }
     }
 
     /// Returns this frontend with the limits of its listeners and the default level of new buckets.
@@ -177,8 +183,9 @@ impl KvFrontend {
         let (shared, caller) = (&self.shared, parts.extensions.get::<Caller>().copied());
         let registry = shared.catalog.directory();
         let is_bucket = |name: &str| registry.bucket(name).is_some();
-        let request_parts =
-            RequestParts::parse(parts, |host| bucket_of_host(host, &shared.root_domains, is_bucket))?;
+        let request_parts = RequestParts::parse(parts, |host| {
+            bucket_of_host(host, &shared.root_domains, is_bucket)
+        })?;
         let route = route(&request_parts.method, &request_parts.path)?;
         audit::operation(Api::Kv, route.operation.name());
         audit::object(&route.bucket, &route.key);
@@ -199,7 +206,8 @@ impl KvFrontend {
         // The account also pays for a denied request, but the bucket does not.
         self.limiter.admit(Tenants::new(account, bucket.as_deref().ok()), kind)?;
         let bucket = bucket?;
-        let request = AuthorizedRequest { route, request_parts, bucket, credential, payload, caller };
+        let request =
+            AuthorizedRequest { route, request_parts, bucket, credential, payload, caller };
         Ok(Admitted::InBucket(request))
     }
 
@@ -303,9 +311,11 @@ impl KvFrontend {
         let (call, wait) = (self.call(&request)?, request::wait(parts)?);
         let conditions = headers::conditions(&parts.headers)?;
         let is_scan = route.operation == Operation::Scan;
-        if conditions.if_match.is_some() || (is_scan && conditions.if_none_match == Some(KvTags::Any))
+        if conditions.if_match.is_some()
+            || (is_scan && conditions.if_none_match == Some(KvTags::Any))
         {
-            let message = "wait cannot be combined with if-match, or with 'if-none-match: *' in a scan";
+            let message =
+                "wait cannot be combined with if-match, or with 'if-none-match: *' in a scan";
             return Err(KvError::invalid(message));
         }
         let subject = match is_scan {
@@ -392,7 +402,8 @@ impl KvFrontend {
 }
 
 fn batch_too_large() -> KvError {
-    let message = format!("the batch exceeds the limit of {} bytes; split it", batch::BODY_BYTES_MAX);
+    let message =
+        format!("the batch exceeds the limit of {} bytes; split it", batch::BODY_BYTES_MAX);
     KvError::new(Kind::BatchTooLarge, message)
 }
 

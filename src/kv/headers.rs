@@ -157,13 +157,16 @@ impl Accepted {
             None => Ok(Self::of_headers(&parts.headers)),
             Some("raw") => Ok(Self::default()),
             Some("json") => Ok(Self { multipart: false, alternatives: Some(Vec::new()) }),
-            Some(other) => Err(KvError::invalid(format!("format must be raw or json, not '{other}'"))),
+            Some(other) => {
+                Err(KvError::invalid(format!("format must be raw or json, not '{other}'")))
+            }
         }
     }
 
     fn of_headers(headers: &HeaderMap) -> Self {
         let ranges = || {
-            let lines = headers.get_all(header::ACCEPT).into_iter().filter_map(|it| it.to_str().ok());
+            let lines =
+                headers.get_all(header::ACCEPT).into_iter().filter_map(|it| it.to_str().ok());
             lines.flat_map(|line| line.split(',')).take(LIST_ITEMS_MAX).map(parse_range)
         };
         let weight = |wanted: &str| {

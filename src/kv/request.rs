@@ -108,7 +108,11 @@ fn check_bucket_operation(operation: Operation, parts: &RequestParts) -> Result<
                 "DELETE requires a key, ?prefix=PREFIX or ?all=true; to delete a bucket, use the S3 \
                  API or 'quorate bucket'"
             }
-            _ => return Err(KvError::invalid("specify either a prefix that is not empty or all=true")),
+            _ => {
+                return Err(KvError::invalid(
+                    "specify either a prefix that is not empty or all=true",
+                ));
+            }
         },
         _ => return Ok(()),
     };

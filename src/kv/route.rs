@@ -101,8 +101,18 @@ impl Operation {
             // These operations can read a key before they write it.
             Self::Delete | Self::Update | Self::Batch => &["level", "r", "w"],
             Self::Scan => &[
-                "level", "r", "prefix", "from", "after", "end", "reverse", "delimiter", "limit",
-                "token", "values", "wait",
+                "level",
+                "r",
+                "prefix",
+                "from",
+                "after",
+                "end",
+                "reverse",
+                "delimiter",
+                "limit",
+                "token",
+                "values",
+                "wait",
             ],
             Self::DeletePrefix => &["level", "r", "w", "prefix", "all", "limit", "token"],
             Self::CreateBucket => &["kv"],
@@ -156,7 +166,9 @@ pub(super) fn route(method: &Method, path: &str) -> Result<Route, KvError> {
         ("PUT", true) => Operation::CreateBucket,
         (method, is_bucket) => {
             let message = match is_bucket {
-                true => format!("{method} is not supported on a bucket; use GET, PUT, POST or DELETE"),
+                true => {
+                    format!("{method} is not supported on a bucket; use GET, PUT, POST or DELETE")
+                }
                 false => format!(
                     "{method} is not supported on a key; use GET, HEAD, PUT, POST or DELETE"
                 ),

@@ -205,10 +205,13 @@ impl RangeSummary {
     fn add(&mut self, page: &KvListedPage) {
         for entry in &page.entries {
             let (name, tag, expires) = match entry {
-                KvListed::Key(key, summary, _) => (key.as_bytes(), summary.tag.0, summary.next_expiry),
+                KvListed::Key(key, summary, _) => {
+                    (key.as_bytes(), summary.tag.0, summary.next_expiry)
+                }
                 KvListed::Prefix(prefix) => (&prefix[..], 0, None),
             };
-            self.hash = murmur128(&[&self.hash.to_le_bytes()[..], &tag.to_le_bytes(), name].concat());
+            self.hash =
+                murmur128(&[&self.hash.to_le_bytes()[..], &tag.to_le_bytes(), name].concat());
             self.next_expiry = self.next_expiry.into_iter().chain(expires).min();
         }
         self.entries += page.entries.len();
@@ -259,7 +262,12 @@ pub(super) async fn observe_range(
         )));
         return Ok(Observation { tag: None, exists, next_expiry, response });
     }
-    Ok(Observation { tag: Some(tag), exists, next_expiry, response: render(bucket, query, &first, tag) })
+    Ok(Observation {
+        tag: Some(tag),
+        exists,
+        next_expiry,
+        response: render(bucket, query, &first, tag),
+    })
 }
 
 fn render(
@@ -268,10 +276,12 @@ fn render(
     page: &KvListedPage,
     tag: KvTag,
 ) -> Result<KvResponse, KvError> {
-    let entries = page.entries.iter().map(|it| entry_document(bucket, it)).collect::<Result<_, _>>()?;
+    let entries =
+        page.entries.iter().map(|it| entry_document(bucket, it)).collect::<Result<_, _>>()?;
     let format = if query.is_reversed { REVERSE_TOKEN_FORMAT } else { TOKEN_FORMAT };
     let next = page.next.as_ref().map(|next| encode_position(next, format));
-    let document = PageDocument { bucket: bucket.name.as_str(), kv: bucket.settings.kv, entries, next };
+    let document =
+        PageDocument { bucket: bucket.name.as_str(), kv: bucket.settings.kv, entries, next };
     let mut reply = response::json(StatusCode::OK, &document);
     response::set_header(&mut reply, "etag", &format_tag(tag));
     response::served(&mut reply, page.served);
@@ -284,7 +294,9 @@ fn entry_document(bucket: &BucketRecord, entry: &KvListed) -> Result<EntryDocume
         // The delimiter is valid UTF-8 and splits keys at character boundaries, so the conversion is
         // lossless.
         KvListed::Prefix(prefix) => {
-            return Ok(EntryDocument::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() });
+            return Ok(EntryDocument::Prefix {
+                prefix: String::from_utf8_lossy(prefix).into_owned(),
+            });
         }
     };
     if let Some(cause) = state.as_ref().and_then(|state| state.undecryptable.as_ref()) {

@@ -85,7 +85,10 @@ pub(super) fn check_readable(name: (&BucketRecord, &Key), state: &KvState) -> Re
 ///
 /// # Errors
 /// Returns a 412 error if `If-Match` does not hold.
-pub(super) fn is_unmodified(conditions: &KvConditions, tag: Option<KvTag>) -> Result<bool, KvError> {
+pub(super) fn is_unmodified(
+    conditions: &KvConditions,
+    tag: Option<KvTag>,
+) -> Result<bool, KvError> {
     if conditions.if_match.as_ref().is_some_and(|tags| !tags.matches(tag)) {
         return Err(KvError::new(Kind::ConditionFailed, "the entity tag does not match if-match"));
     }
@@ -225,7 +228,11 @@ impl KeySummary {
 ///
 /// # Errors
 /// Returns an error if a header is invalid.
-pub(super) fn parse_write(call: Call<'_>, key: &Key, parts: &RequestParts) -> Result<KvWrite, KvError> {
+pub(super) fn parse_write(
+    call: Call<'_>,
+    key: &Key,
+    parts: &RequestParts,
+) -> Result<KvWrite, KvError> {
     let mut write = KvWrite::new(KvChange::Delete, call.level);
     write.base = request::base(parts, call.bucket, key)?;
     write.conditions = headers::conditions(&parts.headers)?;
@@ -258,7 +265,11 @@ pub(super) fn parse_update(
 ///
 /// # Errors
 /// Returns a 409 error if the key would exceed a limit, and a 412 error if a condition does not hold.
-pub(super) async fn write(call: Call<'_>, key: &Key, write: KvWrite) -> Result<KvResponse, KvError> {
+pub(super) async fn write(
+    call: Call<'_>,
+    key: &Key,
+    write: KvWrite,
+) -> Result<KvResponse, KvError> {
     let (kind, own_items) = (write.change.kind(), usize::from(write.change != KvChange::Delete));
     let state = call.write(key, write).await?;
     let summary = KeySummary::of_write((call.bucket, key), &state, own_items);

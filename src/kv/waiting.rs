@@ -188,13 +188,20 @@ impl WaitingReads {
         let reader = Reader { if_none_match, unchanged: Some(unchanged), changed };
         let _registration = self.register(hub, key, reader);
         let response = match first_read.await {
-            Ok(unchanged) => timeout_at(self.clock(), deadline, change).await.unwrap_or(Ok(unchanged)),
+            Ok(unchanged) => {
+                timeout_at(self.clock(), deadline, change).await.unwrap_or(Ok(unchanged))
+            }
             Err(_) => change.await,
         };
         Arc::unwrap_or_clone(response.map_err(|_| slow_down(WatchError::Closed.to_string()))?)
     }
 
-    fn register(self: &Arc<Self>, hub: &WatchHub, key: GroupKey, reader: Reader) -> Registration<'_> {
+    fn register(
+        self: &Arc<Self>,
+        hub: &WatchHub,
+        key: GroupKey,
+        reader: Reader,
+    ) -> Registration<'_> {
         let mut groups = self.groups.lock();
         let id = groups.next_id;
         groups.next_id += 1;
@@ -292,7 +299,10 @@ impl WaitingReads {
         let permit = timeout_at(self.clock(), deadline, self.reads.acquire()).await;
         let arrived_before = self.groups.lock().next_id;
         let Some(Ok(_permit)) = permit else {
-            return (arrived_before, Err(slow_down("too many reads are queued for waiting readers")));
+            return (
+                arrived_before,
+                Err(slow_down("too many reads are queued for waiting readers")),
+            );
         };
         // The futures are boxed, so that an idle group does not hold their memory.
         let target = (&self.catalog, bucket, *level);

@@ -9,14 +9,14 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ExprMethodCall};
 
 use crate::admin::{
-    AdminError, BucketInfo, BucketReport, BucketSummary, BytesReport, ClusterStatus, CommitRequest,
-    CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport, EncryptionChange,
-    EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
-    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyReport, KeyUsageQuery,
-    KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest, ObjectList,
-    ObjectListQuery, PartitionMap, RebuildApproval, RepairReport, RepairRequest, RetireReport,
-    RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange, SecretReport,
-    SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    AdminError, BucketInfo, BucketOverview, BucketSummary, BytesReport, ClusterStatus,
+    CommitRequest, CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport,
+    EncryptionChange, EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport,
+    IamImportReport, IamImportRequest, InitReport, InitRequest, KeyCreated, KeyReport,
+    KeyUsageQuery, KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest,
+    ObjectList, ObjectListQuery, PartitionMap, RebuildApproval, RepairReport, RepairRequest,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange,
+    SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
@@ -224,7 +224,7 @@ fn bucket_operations() -> Vec<Operation> {
             .body::<CreateBucketRequest>()
             .creates::<BucketInfo>(),
         op("get /v1/buckets/{name}", "getBucket", "Get a bucket's settings and usage.")
-            .returns::<BucketReport>(),
+            .returns::<BucketOverview>(),
         op(
             "patch /v1/buckets/{name}",
             "setBucket",

@@ -102,7 +102,8 @@ impl Catalog {
                     tracing::debug!(%error, "failed to delete expired keys");
                 }
                 let pause = u64::from(reclaimer.catalog.coordinator.replica().pause_millis());
-                let pause = if let Ok(true) = result { Duration::from_millis(pause) } else { PAUSE };
+                let pause =
+                    if let Ok(true) = result { Duration::from_millis(pause) } else { PAUSE };
                 Some(NextStep::after(pause).telling(&result))
             }
             .boxed()
@@ -119,7 +120,8 @@ impl Reclaimer {
     async fn step(&mut self) -> Result<bool, CatalogError> {
         let now = self.catalog.kv().now();
         let end = position(now);
-        let range = KeyRange { start: self.cursor.clone().min(end.clone()), end: Some(end.clone()) };
+        let range =
+            KeyRange { start: self.cursor.clone().min(end.clone()), end: Some(end.clone()) };
         let page = self.catalog.coordinator.replica().rows().scan_with(move |meta| {
             let mut keys = Vec::new();
             meta.scan(Family::Local, &range, &mut |key, _| {

@@ -212,7 +212,11 @@ impl KvRow {
 
     /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining
     /// fields of `version`.
-    pub(super) fn with_set(self, sibling_set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
+    pub(super) fn with_set(
+        self,
+        sibling_set: Siblings<(Stamp, Option<KvValue>)>,
+        version: Version,
+    ) -> Self {
         let (values, seen) = sibling_set.into_parts();
         let siblings = values
             .into_iter()

@@ -111,7 +111,8 @@ impl KvStore<'_> {
             page.served.degraded |= scanned.served.degraded;
             page.next = scanned.next;
             let scope = (bucket, table, &listing);
-            if let Some(next) = self.append(scope, scanned.entries, (&mut page, &mut bytes)).await? {
+            if let Some(next) = self.append(scope, scanned.entries, (&mut page, &mut bytes)).await?
+            {
                 page.next = Some(next);
                 break;
             }
@@ -161,7 +162,8 @@ impl KvStore<'_> {
                 bytes += size(&entry);
                 entries.push_front(entry);
             }
-            while entries.len() > query.max || (entries.len() > 1 && bytes > 2 * KV_PAGE_BYTES_MAX) {
+            while entries.len() > query.max || (entries.len() > 1 && bytes > 2 * KV_PAGE_BYTES_MAX)
+            {
                 bytes -= entries.pop_back().as_ref().map_or(0, size);
                 next = entries.back().map(|entry| entry.position().clone());
             }
@@ -171,7 +173,8 @@ impl KvStore<'_> {
             }
         }
         // The estimate can lie inside a common prefix, which the next page must not repeat.
-        let next = next.map(|next| entries.back().map_or(&next, ScanEntry::position).min(&next).clone());
+        let next =
+            next.map(|next| entries.back().map_or(&next, ScanEntry::position).min(&next).clone());
         Ok(ScanPage { entries: entries.into(), next, served })
     }
 
@@ -221,8 +224,10 @@ impl KvStore<'_> {
             .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
         let (mut record, mut now) = (KeyRecord::decode(table, record)?, self.now());
         let live = record.live(now);
-        if live.is_empty() || (listing.has_values && live.iter().any(|it| it.value.bytes.is_none())) {
-            (record, (now, served)) = Box::pin(self.read_record((bucket, &key), served.level)).await?;
+        if live.is_empty() || (listing.has_values && live.iter().any(|it| it.value.bytes.is_none()))
+        {
+            (record, (now, served)) =
+                Box::pin(self.read_record((bucket, &key), served.level)).await?;
         }
         let Some(summary) = record.summary(now) else { return Ok(None) };
         let state = || self.state_of((bucket, &key), &record, (now, served)).map(Box::new);

@@ -43,7 +43,8 @@ impl Catalog {
     ) -> Result<Option<Bytes>, CatalogError> {
         let prefix_end = next_prefix(&query.prefix).map(Bytes::from);
         let end = listing.end.clone().into_iter().chain(prefix_end).min();
-        let shards = query.slices.iter().map(|it| self.last_keys_of_shard(bucket, query, (it, &end)));
+        let shards =
+            query.slices.iter().map(|it| self.last_keys_of_shard(bucket, query, (it, &end)));
         let (mut keys, mut start) = (Vec::new(), None);
         for shard in try_join_all(shards).await? {
             keys.extend(shard.keys);
@@ -67,7 +68,8 @@ impl Catalog {
     ) -> Result<LastKeys, CatalogError> {
         let layout = self.coordinator.layout()?;
         let is_before_end = |it: &ShardSegment| end.as_ref().is_none_or(|end| it.start < *end);
-        let Some(segment) = layout.segments_of_shard(routing).into_iter().rfind(is_before_end) else {
+        let Some(segment) = layout.segments_of_shard(routing).into_iter().rfind(is_before_end)
+        else {
             return Ok(LastKeys::default());
         };
         let request = LastKeysQuery {

@@ -140,7 +140,8 @@ impl KvStore<'_> {
         let (row, n) = (register_row(name.0, name.1), usize::from(name.0.n));
         let receipt = self.coordinator.read(&row, n, Level::Strong, ReadDetail::Record).await;
         let receipt = receipt.map_err(slow_down_if_preempted)?;
-        let mut current = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
+        let mut current =
+            receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
         let now = self.now();
         if has_expired(current.as_ref(), now) {
             current = match Box::pin(self.delete_if_expired(name, now)).await? {
@@ -184,7 +185,8 @@ impl KvStore<'_> {
                 NewValue::Computed(Box::new(update))
             }
         };
-        let is_blind = write.base == KvBase::Anything && write.conditions == KvConditions::default();
+        let is_blind =
+            write.base == KvBase::Anything && write.conditions == KvConditions::default();
         let (row, served) = match new {
             NewValue::Fixed(value) if is_blind => self.overwrite_register(name, value).await?,
             new => self.write_conditionally(name, write, new).await?,
@@ -211,11 +213,15 @@ impl KvStore<'_> {
         // The rejection reveals the expiry, so it must wait until that value is replaced.
         match Box::pin(self.delete_if_expired(name, now)).await {
             Ok(RoundResult::Written(_)) => Err(why),
-            Ok(RoundResult::Refused((), row)) if row.as_ref().is_none_or(|it| it.value.is_none()) => {
+            Ok(RoundResult::Refused((), row))
+                if row.as_ref().is_none_or(|it| it.value.is_none()) =>
+            {
                 Err(why)
             }
             // A node with a slower clock may have renewed the value, so the key was never absent.
-            Ok(RoundResult::Refused((), _)) => Err(CatalogError::Overtaken.without_condition().into()),
+            Ok(RoundResult::Refused((), _)) => {
+                Err(CatalogError::Overtaken.without_condition().into())
+            }
             Err(CatalogError::Unavailable { reason, .. }) => {
                 Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into())
             }
@@ -233,10 +239,12 @@ impl KvStore<'_> {
         let mut epoch = bucket.epoch;
         let mut may_retry = true;
         loop {
-            let encode = |value| encode_format(&RegisterRow::from_request((bucket.id, epoch), value));
+            let encode =
+                |value| encode_format(&RegisterRow::from_request((bucket.id, epoch), value));
             let wanted = OperationKind::Write(encode(value.clone())?.into(), Bytes::new());
             let (era, begun) = (era_of(epoch), self.coordinator.site().now());
-            let operation = PaxosOperation { n, era, begun, wanted, tombstone: encode(None)?.into() };
+            let operation =
+                PaxosOperation { n, era, begun, wanted, tombstone: encode(None)?.into() };
             match self.coordinator.resolve(&row, operation).await {
                 Ok(PaxosReceipt { resolution: Resolution::Written(record), served }) => {
                     return Ok((Some(decode_format(&record)?), served));

@@ -20,7 +20,9 @@ use crate::codec::{decode_format, encode_format};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
 use crate::registry::{BucketRecord, NamedKey};
-use crate::replication::{Level, NewWrite, ReadDetail, Record as _, ReplicationError, ServiceLevel};
+use crate::replication::{
+    Level, NewWrite, ReadDetail, Record as _, ReplicationError, ServiceLevel,
+};
 use crate::types::Key;
 
 use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
@@ -197,7 +199,8 @@ impl KvStore<'_> {
             return Ok(None);
         }
         let context = write.context().cloned().unwrap_or_default();
-        removed.extend(row.siblings.iter().map(|it| it.dot).filter(|it| context.seen.contains(*it)));
+        removed
+            .extend(row.siblings.iter().map(|it| it.dot).filter(|it| context.seen.contains(*it)));
         let edits = Edits { removed, added: value.into_iter().collect(), sums: Vec::new() };
         let mut request = edits.request(name.0, Some(row), now);
         request.version.seen.merge(&context.seen);

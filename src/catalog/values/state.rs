@@ -124,7 +124,11 @@ pub(super) enum KeyRecord {
 }
 
 /// Returns the usage of a key-value row at `now`. A key counts as one object.
-pub(in crate::catalog) fn usage_of_row(table: TableId, row: &[u8], now: UnixMillis) -> StorageAmount {
+pub(in crate::catalog) fn usage_of_row(
+    table: TableId,
+    row: &[u8],
+    now: UnixMillis,
+) -> StorageAmount {
     let summary = KeyRecord::decode(table, row).ok().and_then(|record| record.summary(now));
     summary.map(|summary| StorageAmount::one(summary.bytes)).unwrap_or_default()
 }

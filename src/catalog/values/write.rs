@@ -185,7 +185,8 @@ impl KvStore<'_> {
     ) -> Result<KvState, KvWriteError> {
         let attributes = self.attributes_of(&write)?;
         let is_limited = write.change != KvChange::Delete
-            && (!bucket.settings.quota.is_none() || self.registry.quota_of(&bucket.owner).is_some());
+            && (!bucket.settings.quota.is_none()
+                || self.registry.quota_of(&bucket.owner).is_some());
         let reservation = match is_limited {
             true => Box::pin(self.reserve_growth(bucket, key, &write)).await?,
             false => None,
@@ -232,11 +233,13 @@ impl KvStore<'_> {
         // If the read fails, the write is charged in full.
         let record = self.read_record((bucket, key), write.level).await.ok();
         let live = record.as_ref().map(|(record, _)| record.live(self.now())).unwrap_or_default();
-        let replaces_all = bucket.settings.kv == KvMode::Strong || write.conditions.if_match.is_some();
+        let replaces_all =
+            bucket.settings.kv == KvMode::Strong || write.conditions.if_match.is_some();
         let is_replaced = |live: &&LiveValue<'_>| {
             replaces_all || write.context().is_some_and(|context| context.seen.contains(live.dot))
         };
-        let replaced = live.iter().filter(is_replaced).map(|it| it.value.plaintext_length() as usize);
+        let replaced =
+            live.iter().filter(is_replaced).map(|it| it.value.plaintext_length() as usize);
         let bytes = match &write.change {
             KvChange::Put { value, .. } => value.len().saturating_sub(replaced.sum()),
             KvChange::Members { add, .. } => add.iter().map(String::len).sum(),

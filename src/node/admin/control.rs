@@ -478,7 +478,16 @@ impl ClusterControl for AdminBackend {
 
     async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
         let bucket = self.bucket_record(name)?;
-        self.node.directory.delete_bucket(&bucket).await.map_err(|error| self.registry_error(error))
+        self.node.catalog.kv().delete_bucket(&bucket).await.map_err(|(error, reason)| {
+            reason.map_or_else(
+                || self.registry_error(error),
+                |it| AdminError::new(ErrorKind::Conflict, it),
+            )
+        })
+    }
+
+    async fn bucket_values(&self, name: &str) -> Option<crate::registry::settings::StorageAmount> {
+        Some(self.node.catalog.value_usage_of(&self.node.directory.bucket(name)?).await)
     }
 
     async fn encryption(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::auth;
+use crate::registry::settings::KvMode;
 use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
 use crate::registry::{
     BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
@@ -44,6 +45,7 @@ pub(crate) struct CreateBucket {
     requested_acl: RequestedAcl,
     ownership: Option<Ownership>,
     locking: ObjectLocking,
+    kv: Option<KvMode>,
 }
 
 impl CreateBucket {
@@ -68,7 +70,12 @@ impl CreateBucket {
             Some(value) if value.eq_ignore_ascii_case("true") => ObjectLocking::On,
             _ => ObjectLocking::Off,
         };
-        Ok(Self { name, level, n, requested_acl, ownership, locking })
+        let kv = request.header(headers::KV_MODE_HEADER).map(|text| {
+            let message = "The key-value mode must be siblings or strong.";
+            KvMode::from_name(text)
+                .ok_or_else(|| S3Error::argument(headers::KV_MODE_HEADER, text, message))
+        });
+        Ok(Self { name, level, n, requested_acl, ownership, locking, kv: kv.transpose()? })
     }
 
     /// Returns the initial settings of the bucket.
@@ -84,7 +91,8 @@ impl CreateBucket {
         if let Some(ownership) = self.ownership {
             ownership_controls::check_acl_compatible(ownership, acl.as_ref(), owner)?;
         }
-        Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
+        let kv = self.kv.unwrap_or_default();
+        Ok(BucketSettings { acl, ownership: self.ownership, kv, ..BucketSettings::default() })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
@@ -97,7 +105,7 @@ impl CreateBucket {
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.registry())?;
         let settings = Arc::new(BucketSettings { tags, ..settings });
-        let Self { name, level, n, locking, .. } = self;
+        let Self { name, level, n, locking, kv, .. } = self;
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
@@ -117,7 +125,8 @@ impl CreateBucket {
                 return Err(Code::BucketAlreadyExists.into());
             }
             Err(RegistryError::BucketOwned)
-                if region == "us-east-1" && same_settings(&call, name, (level, n, locking)) => {}
+                if region == "us-east-1" && same_settings(&call, name, (level, n, locking, kv)) => {
+            }
             Err(error) => return Err(error.into()),
         }
         let mut reply = reply::empty(StatusCode::OK);
@@ -140,12 +149,13 @@ fn same_access_and_tags(call: &Call, name: &BucketName, requested: &BucketSettin
 fn same_settings(
     call: &Call,
     name: &BucketName,
-    (level, n, locking): (Option<Level>, Option<u8>, ObjectLocking),
+    (level, n, locking, kv): (Option<Level>, Option<u8>, ObjectLocking, Option<KvMode>),
 ) -> bool {
     call.registry().bucket(name.as_str()).is_none_or(|existing| {
         let same_locking = existing.lock.is_some() == (locking == ObjectLocking::On);
         let same_level = level.is_none_or(|level| existing.level == level);
-        same_locking && same_level && n.is_none_or(|n| existing.n == n)
+        let same_mode = kv.is_none_or(|kv| existing.settings.kv == kv);
+        same_locking && same_level && same_mode && n.is_none_or(|n| existing.n == n)
     })
 }
 

@@ -155,7 +155,7 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
     for (name, value) in &request.headers {
         let name = name.as_str();
         if name.starts_with("x-quorate-")
-            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER].contains(&name)
+            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER, KV_MODE_HEADER].contains(&name)
         {
             return Err(S3Error::unsupported_header(name));
         }
@@ -185,6 +185,8 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
 
 /// The header that sets the consistency level of a new bucket or of one request.
 pub(crate) const LEVEL_HEADER: &str = "x-quorate-level";
+/// The header that sets the key-value mode of a new bucket.
+pub(crate) const KV_MODE_HEADER: &str = "x-quorate-kv";
 /// The header that sets the replication factor of a new bucket.
 pub(crate) const REPLICATION_FACTOR_HEADER: &str = "x-quorate-n";
 
