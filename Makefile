@@ -19,6 +19,7 @@ TEST_ARGS ?=
 MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
+KV_ARGS ?=
 METADATA_ARGS ?=
 PLACEMENT_ARGS ?=
 ARCHITECTURES ?=
@@ -36,7 +37,7 @@ CLUSTER := scripts/local-cluster.sh
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-metadata benchmark-placement benchmark-tenants \
+	benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -127,6 +128,10 @@ benchmark-kept: release ## Compare replication, erasure coding and encryption on
 	benchmarks/kept-benchmark.sh
 
 # The quorate binary also limits the system allocator to two arenas.
+benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")
+	benchmarks/kv.py $(KV_ARGS)
+
 benchmark-metadata: deps ## Measure one metadata store with 50 million rows; needs 7 GB (METADATA_ARGS="--objects 1000000")
 	@$(BUILD) build --release --locked --workspace --example metadata-benchmark $(FEATURES)
 	data=$$(mktemp -d .local-metadata.XXXXXX) && trap 'rm -rf "$$data"' EXIT && \
