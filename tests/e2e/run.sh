@@ -281,7 +281,7 @@ install_python
 install_javascript
 install_go
 if wanted test_backups.py; then install_backups; fi
-if wanted test_console.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
+if wanted test_console.py test_console_browser.py test_console_values.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_audit_log.py test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
 if wanted test_minio_admin.py test_minio_import.py test_watching.py; then install_minio_client; fi
 if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi

@@ -11,9 +11,9 @@ import { toast } from './widgets.js';
 /** @typedef {{ preset: string, prefix: string, confirmed?: boolean }} Choice */
 
 const PRESETS = [
-  { value: 'private', label: 'Private: only access keys with permissions' },
-  { value: 'download', label: 'Public: anyone can download objects' },
-  { value: 'list', label: 'Public: anyone can list and download objects' },
+  { value: 'private', label: 'Private' },
+  { value: 'download', label: 'Public: download' },
+  { value: 'list', label: 'Public: list and download' },
 ];
 
 /**

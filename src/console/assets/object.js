@@ -119,6 +119,6 @@ export async function show(page) {
     version && h('p.notice.info', null, 'You are viewing a specific version of this object. ', h('a', { href: to('object', { bucket: name, key }) }, 'View the current version')),
     h('div.columns', null,
       h('div.stack', null, head.error ? card(null, {}, absence(head.error, bucket))
-        : [detailsCard(object, head.headers, tags, edit), card('Preview', {}, later(preview(target(), head.headers)))]),
-      h('div.stack', null, session.is_operator && !version && later(copiesCard(object)), bucket.versioning && later(versionsCard(bucket, key, changed)))));
+        : detailsCard(object, head.headers, tags, edit), bucket.versioning && later(versionsCard(bucket, key, changed))),
+      h('div.stack', null, !head.error && card('Preview', {}, later(preview(target(), head.headers))), session.is_operator && !version && later(copiesCard(object)))));
 }
