@@ -168,7 +168,7 @@ impl Notifier {
 #[async_trait]
 impl Delivery for Notifier {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let DeliveryRequest { bucket, subscription, key, change } = request;
+        let DeliveryRequest { bucket, subscription, key, change, .. } = request;
         let Some(mut event) = EventRecord::of_change(bucket, key.as_str(), change) else {
             return Ok(());
         };
