@@ -350,3 +350,60 @@ impl Body for Download {
         self.body.size_hint()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use futures_util::future::join;
+    use http::Request;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::{Connector as _, HyperConnector, StallTimeout, empty_body, read_body};
+    use crate::client::TransportError;
+    use crate::env::OsClock;
+
+    /// Sends a request to a server that writes `response` and then keeps the connection open.
+    async fn exchange(response: &str) -> Result<u16, TransportError> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let request = Request::get(format!("http://{}/", listener.local_addr().unwrap()))
+            .extension(StallTimeout(Duration::from_secs(2)))
+            .body(empty_body());
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            assert!(socket.read(&mut [0; 1024]).await.unwrap() > 0);
+            socket.write_all(response.as_bytes()).await.unwrap();
+            socket
+        };
+        let client = async {
+            let outbound = HyperConnector::new(Arc::new(OsClock::new())).outbound(None).unwrap();
+            let (parts, body) = outbound.send(request.unwrap()).await?.into_parts();
+            read_body(body, 100).await.map(|_| parts.status.as_u16())
+        };
+        join(client, server).await.0
+    }
+
+    #[tokio::test]
+    async fn a_stalled_response_fails() {
+        let stalled_body = exchange("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf");
+
+        let (head, body) = join(Box::pin(exchange("")), Box::pin(stalled_body)).await;
+
+        assert!(matches!(head, Err(TransportError::TooLate(_))), "{head:?}");
+        assert!(matches!(body, Err(TransportError::CutShort(_))), "{body:?}");
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_not_followed() {
+        let redirect = "HTTP/1.1 307 Moved\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n";
+
+        assert_eq!(exchange(redirect).await, Ok(307));
+    }
+
+    #[test]
+    fn a_ca_without_certificates_is_rejected() {
+        assert!(HyperConnector::new(Arc::new(OsClock::new())).outbound(Some("text")).is_err());
+    }
+}

@@ -16,6 +16,9 @@ mod listing;
 mod objects;
 mod xml;
 
+#[cfg(test)]
+mod tests;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
