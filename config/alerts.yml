@@ -208,6 +208,35 @@ groups:
         for: 2m
         annotations:
           summary: "Clients receive 503 because this node cannot read from the origin of an import. Run 'quorate bucket import status'."
+      - alert: QuorateTargetFailing
+        expr: >
+          sum by (job, target, purpose) (rate(quorate_outbox_deliveries_total{result="retry"}[2m])) > 0
+          and max by (job, target, purpose) (quorate_outbox_lag_seconds) > 60
+        for: 5m
+        annotations:
+          summary: "Deliveries to {{ $labels.target }} ({{ $labels.purpose }}) keep failing. Run 'quorate status' for the cause."
+      - alert: QuorateTargetLagging
+        expr: max by (job, target, purpose) (quorate_outbox_lag_seconds) > 900
+        for: 5m
+        annotations:
+          summary: "A change has been pending for {{ $labels.target }} ({{ $labels.purpose }}) for over 15 minutes. Run 'quorate status'."
+      - alert: QuorateTargetBacklogHigh
+        expr: >
+          sum by (job, target) (quorate_outbox_pending{purpose="notification"})
+          >= max by (job, target) (quorate_notification_backlog_limit) / 2
+        for: 1m
+        annotations:
+          summary: "The target {{ $labels.target }} has reached half of its backlog limit. Run 'quorate target list'."
+      - alert: QuorateTargetBacklogFull
+        expr: >
+          sum by (job, target) (quorate_outbox_pending{purpose="notification"})
+          >= max by (job, target) (quorate_notification_backlog_limit)
+        annotations:
+          summary: "The target {{ $labels.target }} has reached its backlog limit, so writes are rejected or their events are dropped."
+      - alert: QuorateEventsDropped
+        expr: increase(quorate_outbox_dropped_total[15m]) > 0
+        annotations:
+          summary: "This node has dropped events for {{ $labels.target }}, whose backlog is full. Run 'quorate target list'."
       - alert: QuorateAuditLinesDropped
         expr: increase(quorate_audit_lines_dropped_total[15m]) > 0
         annotations:

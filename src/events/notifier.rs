@@ -7,12 +7,14 @@
 //! 2. The target and its allow list are looked up before each send.
 //! 3. Each delivery of one event has the same ID and the same sequencer.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use http::Method;
+use prometheus::IntGaugeVec;
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
@@ -21,7 +23,7 @@ use crate::catalog::{BacklogLimit, Catalog, Delivery, DeliveryError, DeliveryReq
 use crate::client::outbound::Connector;
 use crate::client::s3::{S3Client, S3Request};
 use crate::client::{Credentials, Endpoint};
-use crate::env::{Entropy, NextStep, Step, Tasks, Worker, deadline_in, timeout_at};
+use crate::env::{Entropy, NextStep, Step, Tasks, Worker, deadline_in, metrics, timeout_at};
 use crate::registry::settings::SubscriptionRules;
 use crate::registry::{
     BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, PayloadFormat, Registry, RemoteBucket,
@@ -33,8 +35,17 @@ use super::connections::{Connections, SEND_TIMEOUT};
 use super::publisher::{BrokerConnector, EventMessage};
 use super::record::EventRecord;
 
-/// The interval at which stale connections are closed.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval at which stale connections are closed and the limits are published.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+static BACKLOG_LIMIT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "quorate_notification_backlog_limit",
+        "Number of pending events in the whole cluster at which a target rejects writes or drops \
+         events.",
+        &["target"],
+    )
+});
 
 /// The name of the event that tests a target, as in Amazon S3.
 const TEST_EVENT: &str = "s3:TestEvent";
@@ -75,14 +86,29 @@ impl Notifier {
         Self { state: Arc::new(state) }
     }
 
-    /// Returns the background worker that closes stale connections.
+    /// Returns the background worker that closes stale connections and publishes the limits.
     #[must_use]
     pub fn worker(&self) -> Worker {
-        let step: Step<Self> = |notifier| {
+        let step: Step<(Self, BTreeSet<String>)> = |(notifier, published)| {
             notifier.state.connections.close_stale(&notifier.state.registry);
-            std::future::ready(Some(NextStep::after(CLEANUP_INTERVAL))).boxed()
+            notifier.publish_limits(published);
+            std::future::ready(Some(NextStep::after(UPKEEP_INTERVAL))).boxed()
         };
-        Worker::new("target-connections", NextStep::after(CLEANUP_INTERVAL), self.clone(), step)
+        Worker::new("targets", NextStep::now(), (self.clone(), BTreeSet::new()), step)
+    }
+
+    /// Updates the gauge of the backlog limits. `published` has the targets that the gauge lists.
+    fn publish_limits(&self, published: &mut BTreeSet<String>) {
+        let mut removed = std::mem::take(published);
+        for target in self.state.registry.targets().iter().filter(|target| target.s3.is_none()) {
+            let limit = i64::try_from(target.backlog_limit).unwrap_or(i64::MAX);
+            BACKLOG_LIMIT.with_label_values(&[target.name.as_str()]).set(limit);
+            removed.remove(&target.name);
+            published.insert(target.name.clone());
+        }
+        for name in removed {
+            drop(BACKLOG_LIMIT.remove_label_values(&[name.as_str()]));
+        }
     }
 
     /// Tests a target from this node. An event target receives an `s3:TestEvent`, and the bucket of

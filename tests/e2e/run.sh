@@ -287,6 +287,7 @@ if wanted test_minio_admin.py test_minio_import.py test_watching.py; then instal
 if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_replication_minio.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_console_replication.py; then install_browser; fi
+if wanted test_console_targets.py; then install_browser; fi
 if wanted test_notifications.py; then install_minio_client; fi
 if wanted test_brokers.py && [[ $* != *"not lengthy"* ]]; then install_brokers; fi
 if wanted test_bucket_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi

@@ -34,6 +34,8 @@ REQUESTS = {
     "GetBucketEncryption": ("GET", "/{b}?encryption"),
     "PutBucketEncryption": ("PUT", "/{b}?encryption"),
     "DeleteBucketEncryption": ("DELETE", "/{b}?encryption"),
+    "GetBucketNotificationConfiguration": ("GET", "/{b}?notification"),
+    "PutBucketNotificationConfiguration": ("PUT", "/{b}?notification"),
     "GetBucketLogging": ("GET", "/{b}?logging"),
     "PutBucketLogging": ("PUT", "/{b}?logging"),
     "GetBucketTagging": ("GET", "/{b}?tagging"),

@@ -9,6 +9,7 @@ import { admin } from './api.js';
 import { CLASSES, LEVELS } from './bucket.js';
 import { sh } from './commands.js';
 import { exactBytes, parseBytes } from './format.js';
+import { notificationSetting } from './notifications.js';
 import { rateLimitSetting } from './rate-limits.js';
 import { replicationSetting } from './replication.js';
 import { call, request } from './s3.js';
@@ -202,4 +203,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, replication, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, notifications: notificationSetting, replication, tags };

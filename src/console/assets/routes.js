@@ -18,6 +18,7 @@ export const PAGES = {
   users: { load: () => import('./users.js'), menu: 'Identities', isForOperators: true },
   encryption: { load: () => import('./encryption.js'), menu: 'Encryption keys', isForOperators: true },
   imports: { load: () => import('./imports.js'), menu: 'Imports', isForOperators: true },
+  targets: { load: () => import('./targets.js'), menu: 'Targets', isForOperators: true },
   groups: { load: () => import('./groups.js'), under: 'users', isForOperators: true },
   policies: { load: () => import('./policies.js'), under: 'users', isForOperators: true },
   roles: { load: () => import('./roles.js'), under: 'users', isForOperators: true },
