@@ -18,8 +18,10 @@ function finding({ code, level, summary, next }) {
 
 function health({ health: { level, summary, findings }, next }) {
   const { word, tone } = HEALTH[level];
+  // The summary counts past verifications, which would contradict the tile during an outage.
+  const shown = summary.split(' · ').filter((part) => !part.includes('verified in sync')).join(' · ');
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
-    h('p', null, h('strong', null, word), h('span.note', null, summary)),
+    h('p', null, h('strong', null, word), h('span.note', null, shown)),
     findings.length > 0 && h('ul.findings', null, findings.map(finding)),
     !findings.some((it) => it.next === next) && advice(next));
 }
