@@ -250,3 +250,17 @@ groups:
         expr: increase(quorate_access_log_records_dropped_total{reason!="rejected"}[15m]) > 0
         annotations:
           summary: "This node has dropped S3 server access log records ({{ $labels.reason }}). Run 'quorate status' and 'quorate workers'."
+      - alert: QuorateSiteUnreachable
+        expr: quorate_site_reachable == 0
+        for: 2m
+        annotations:
+          summary: "This node cannot reach the site {{ $labels.site }}. Run 'quorate site list' for the cause."
+      - alert: QuorateSiteRegistryStale
+        expr: quorate_site_registry_age_seconds > 60 or quorate_site_registry_age_seconds < 0
+        for: 2m
+        annotations:
+          summary: "This site lacks recent buckets, identities or settings of the principal site. Run 'quorate site list'."
+      - alert: QuorateSiteChangesLost
+        expr: quorate_site_lost_changes > 0
+        annotations:
+          summary: "A forced promotion discarded changes at this site: {{ $value }}. Run 'quorate site list'."
