@@ -91,6 +91,7 @@ const ASSETS: &[Asset] = assets![
     "settings.js",
     "sign-in.js",
     "single-sign-on.js",
+    "sites.js",
     "targets.js",
     "temporary-credentials.js",
     "upload.js",

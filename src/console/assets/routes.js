@@ -19,6 +19,7 @@ export const PAGES = {
   encryption: { load: () => import('./encryption.js'), menu: 'Encryption keys', isForOperators: true },
   imports: { load: () => import('./imports.js'), menu: 'Imports', isForOperators: true },
   targets: { load: () => import('./targets.js'), menu: 'Targets', isForOperators: true },
+  sites: { load: () => import('./sites.js'), menu: 'Sites', isForOperators: true },
   groups: { load: () => import('./groups.js'), under: 'users', isForOperators: true },
   policies: { load: () => import('./policies.js'), under: 'users', isForOperators: true },
   roles: { load: () => import('./roles.js'), under: 'users', isForOperators: true },
@@ -27,7 +28,7 @@ export const PAGES = {
 /** The sections of the menu, with their pages. The last section takes the pages that no section names. */
 export const SECTIONS = {
   Storage: ['buckets'],
-  Operations: ['cluster', 'ring', 'layout', 'repair', 'integrity', 'disks'],
+  Operations: ['cluster', 'ring', 'layout', 'repair', 'integrity', 'disks', 'sites'],
   Security: ['credentials', 'users', 'encryption'],
   Integrations: [],
 };

@@ -34,7 +34,7 @@ const promote = ({ name }) => ask({
   text: 'The site will decide bucket names, identities and settings. The homes of buckets do not change.',
   fields: [{ name: 'force', type: 'checkbox', label: 'Proceed if the current principal is unreachable, and lose its latest changes' }],
   action: 'Promote',
-  line: ({ force }) => sh`quorate site promote ${name}` + (force ? ' --force' : ''),
+  line: ({ force }) => sh`quorate site promote ${name} ${[force && '--force']}`,
   run: ({ force }) => admin('POST', `${path(name)}/promote`, { force }),
 });
 
