@@ -789,7 +789,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::StampFromClock,
-        ("strong", "replicas::rules::local_write_supersedes_a_replica_from_a_fast_clock"),
+        ("strong", "replicas::rules::local_write_supersedes_a_replica_with_a_greater_stamp"),
         1,
         "the sites keep different objects",
     ),

@@ -13,5 +13,6 @@ mod outbox;
 mod races;
 mod registers;
 mod registry;
+mod replicas;
 mod rules;
 mod uploads;
