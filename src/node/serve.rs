@@ -430,7 +430,7 @@ fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()>
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
     node.start_notifier(config);
-    node.workers.start([node.catalog.expiry_worker()]);
+    node.start_key_expiry();
     node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);

@@ -235,6 +235,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Starts the worker that deletes the expired keys of the key-value API.
+    pub fn start_key_expiry(&self) {
+        self.workers.start([self.catalog.expiry_worker()]);
+    }
+
     /// Recovers the on-disk state, wires the components together, and starts serving peers. No
     /// background worker runs until the wiring is complete.
     ///

@@ -234,8 +234,10 @@ impl Operation {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
-        if !creates_bucket && request.headers.contains_key(headers::REPLICATION_FACTOR_HEADER) {
-            return Err(S3Error::unsupported_header(headers::REPLICATION_FACTOR_HEADER));
+        for name in [headers::REPLICATION_FACTOR_HEADER, headers::KV_MODE_HEADER] {
+            if !creates_bucket && request.headers.contains_key(name) {
+                return Err(S3Error::unsupported_header(name));
+            }
         }
         let is_put_acl = matches!(self, Self::PutBucketAcl(_) | Self::PutObjectAcl(_));
         let names = request.headers.keys().map(http::HeaderName::as_str);

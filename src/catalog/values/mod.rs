@@ -17,6 +17,9 @@ mod state;
 mod value;
 mod write;
 
+#[cfg(test)]
+mod data_type_tests;
+
 pub use data_types::{KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX};
 pub use handle::KvStore;
 pub use kv::{

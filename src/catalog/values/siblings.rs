@@ -21,7 +21,7 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
 use crate::registry::{BucketRecord, NamedKey};
 use crate::replication::{
-    Level, NewWrite, ReadDetail, Record as _, ReplicationError, ServiceLevel,
+    Level, NewWrite, Outcome, ReadDetail, Record as _, ReplicationError, ServiceLevel,
 };
 use crate::types::Key;
 
@@ -216,20 +216,25 @@ impl KvStore<'_> {
         attributes: Attributes,
     ) -> Result<ServedRow, KvWriteError> {
         let (begun, key) = (self.start(), self.encryption_key().await?);
-        let needs_read = write.conditions.if_match.is_some()
-            || matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
+        let removes = matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
+        let needs_read = removes || write.conditions.if_match.is_some();
         let (row, now) = match self.read_siblings(name, write.level).await {
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica.
             Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.now()),
             Err(CatalogError::Unavailable { reason, .. }) => {
-                let outcome = crate::replication::Outcome::None;
+                let outcome = Outcome::None;
                 return Err(CatalogError::Unavailable { outcome, reason }.into());
             }
             Err(error) => return Err(error.into()),
         };
         let live: Vec<_> = row.iter().flat_map(|row| row.live(now)).collect();
-        if !write.conditions.hold_for(tag_of(&live)) {
+        // The gateway cannot remove an addition that the client has observed but its own read lacks.
+        let is_known = |(actor, counter)| {
+            row.as_ref().is_some_and(|row| row.version.seen.contains(Dot { actor, counter }))
+        };
+        let is_behind = removes && write.context().is_some_and(|it| !it.seen.iter().all(is_known));
+        if is_behind || !write.conditions.hold_for(tag_of(&live)) {
             return Err(CatalogError::ConditionFailed.into());
         }
         check_type(&live, attributes.kind)?;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::auth;
-use crate::registry::settings::KvMode;
-use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
+use crate::registry::settings::{Acl, BucketSettings, KvMode, Ownership, Tags};
 use crate::registry::{
     BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
 };
