@@ -223,6 +223,7 @@ pub fn workload_requirements(workload: Workload) -> Requirements {
     let guarantee = Guarantee::of_level(workload.level());
     let workload = match workload {
         Workload::Siblings => suite::Workload::Siblings,
+        Workload::KeyTypes | Workload::StrongKeyTypes => suite::Workload::KeyTypes,
         Workload::Set => suite::Workload::Set,
         Workload::Counter => suite::Workload::Counter,
         Workload::Versions => suite::Workload::Versions,

@@ -859,6 +859,24 @@ pub const TABLE: &[Entry] = &[
         1,
         "two compare-and-swaps of one value succeed",
     ),
+    seeds(
+        Mutation::ExpiryNotRecorded,
+        ("strong-key-types", 1, 20, 20),
+        2,
+        "I2: a key reappears after it has expired",
+    ),
+    seeds(
+        Mutation::SumForeignIncrements,
+        ("key-types", 1, 20, 20),
+        2,
+        "I2: a counter includes an increment more than once",
+    ),
+    seeds(
+        Mutation::UpdateRemovesUnobserved,
+        ("key-types", 1, 20, 20),
+        2,
+        "I2: an acknowledged increment or member is lost",
+    ),
 ];
 
 /// Formats the list of planted bugs: the effect of each bug, the check that detects it, and the

@@ -86,7 +86,8 @@ const COMMON_ERRORS: [&str; 6] = [
 ];
 
 const SCAN_HEADERS: &[&str] = &["x-request-id", "x-quorate-level", "x-quorate-degraded"];
-const KEY_HEADERS: &[&str] = &["x-quorate-context", "x-quorate-siblings", "etag", "x-quorate-expires", "x-quorate-ttl"];
+const KEY_HEADERS: &[&str] =
+    &["x-quorate-context", "x-quorate-siblings", "etag", "x-quorate-expires", "x-quorate-ttl"];
 const VALUE_HEADERS: &[&str] = &["x-quorate-stamp", "x-quorate-crc32c", "x-quorate-type"];
 
 /// Returns the tag, summary and description of an operation.
@@ -365,11 +366,11 @@ fn not_modified() -> Value {
 }
 
 fn request_body(operation: Operation, schemas: &mut Schemas) -> Option<Value> {
-    let mut document = |rust_type| {
-        json!({ "application/json": { "schema": schemas.add(rust_type, Direction::Request) } })
-    };
+    let mut document = |rust_type| json!({ "application/json": { "schema": schemas.add(rust_type, Direction::Request) } });
     let (description, content) = match operation {
-        Operation::Put => ("The value as raw bytes. Its content type is stored.", json!({ "*/*": raw_value() })),
+        Operation::Put => {
+            ("The value as raw bytes. Its content type is stored.", json!({ "*/*": raw_value() }))
+        }
         Operation::Update => ("The update.", document(type_name::<UpdateDocument>())),
         Operation::Batch => ("The operations.", document(type_name::<BatchDocument>())),
         _ => return None,

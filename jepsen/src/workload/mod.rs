@@ -5,6 +5,7 @@ mod cas_registers;
 mod context;
 mod counters;
 mod creators;
+mod key_types;
 mod kv_registers;
 mod lists;
 mod packing;
@@ -62,9 +63,13 @@ pub enum Workload {
     Packing,
     /// The compare-and-swap register workload in a bucket whose events a webhook receives.
     Events,
+    /// Counters, sets and expiring keys in a key-value bucket with siblings.
+    KeyTypes,
+    /// Counters, sets and expiring keys in a key-value bucket with single-value keys.
+    StrongKeyTypes,
 }
 
-const NAMES: [(Workload, &str); 14] = [
+const NAMES: [(Workload, &str); 16] = [
     (Workload::Register, "register"),
     (Workload::CasRegister, "cas-register"),
     (Workload::Creators, "creators"),
@@ -79,6 +84,8 @@ const NAMES: [(Workload, &str); 14] = [
     (Workload::Versions, "versions"),
     (Workload::Packing, "packing"),
     (Workload::Events, "events"),
+    (Workload::KeyTypes, "key-types"),
+    (Workload::StrongKeyTypes, "strong-key-types"),
 ];
 
 /// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
@@ -110,7 +117,7 @@ impl Workload {
         match self {
             Self::Register | Self::DeleteRecreate => "strict",
             Self::Lww => "eventual",
-            Self::Siblings => "quorum",
+            Self::Siblings | Self::KeyTypes => "quorum",
             _ => "strong",
         }
     }
@@ -118,7 +125,7 @@ impl Workload {
     /// Returns whether the workload's bucket has single-value keys in the key-value API.
     #[must_use]
     pub const fn has_strong_keys(self) -> bool {
-        matches!(self, Self::KvRegister)
+        matches!(self, Self::KvRegister | Self::StrongKeyTypes)
     }
 
     /// Returns whether the workload's bucket is versioned.
@@ -145,7 +152,15 @@ impl Workload {
     /// Returns whether the workload also stores write-once objects. This requires a register
     /// history.
     const fn has_write_once_objects(self) -> bool {
-        !matches!(self, Self::Set | Self::Siblings | Self::Counter | Self::Versions)
+        !matches!(
+            self,
+            Self::Set
+                | Self::Siblings
+                | Self::Counter
+                | Self::Versions
+                | Self::KeyTypes
+                | Self::StrongKeyTypes
+        )
     }
 
     /// Returns a split size that the workload's index shards exceed within seconds, or `None` if the
@@ -193,6 +208,9 @@ impl Workload {
                 Self::Multipart => worker.multipart_step(node).await,
                 Self::Siblings => siblings::step(&mut worker, node).await,
                 Self::KvRegister => kv_registers::step(&mut worker, node).await,
+                Self::KeyTypes | Self::StrongKeyTypes => {
+                    key_types::step(&mut worker, node, self.level()).await
+                }
                 Self::Packing => packing::step(&mut worker, node).await,
                 Self::Versions => versions::step(&mut worker, node).await,
             }
@@ -226,6 +244,10 @@ impl Workload {
             Self::Multipart => worker.read_uploads(node).await,
             Self::Siblings => siblings::read_all(worker, node).await,
             Self::KvRegister => kv_registers::read_all(worker, node).await,
+            Self::KeyTypes | Self::StrongKeyTypes => {
+                key_types::read_all(worker, node, self.all_replicas_level().unwrap_or("strong"))
+                    .await;
+            }
             Self::Packing => packing::read_all(worker, node).await,
             Self::Versions => versions::read_all(worker, node).await,
         }

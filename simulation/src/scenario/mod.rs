@@ -8,6 +8,7 @@ pub mod buckets;
 pub mod events;
 pub mod healing;
 pub mod health;
+pub mod key_types;
 pub mod members;
 pub mod objects;
 pub mod packs;
@@ -160,6 +161,18 @@ pub const ALL: &[Scenario] = &[
         about: "sloppy buckets accept writes while replicas are down, and converge after they return",
         draw: sloppy::generate_plan,
         run: sloppy::run,
+    },
+    Scenario {
+        name: "key-types",
+        about: "counters and sets merge exactly, and expired keys stay absent, with sloppy quorums",
+        draw: key_types::generate_plan,
+        run: key_types::run,
+    },
+    Scenario {
+        name: "strong-key-types",
+        about: "like 'key-types', in a strong bucket",
+        draw: key_types::generate_strong_plan,
+        run: key_types::run,
     },
     Scenario {
         name: "graves",

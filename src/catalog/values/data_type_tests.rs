@@ -33,7 +33,11 @@ fn parts(row: Option<&KvRow>, now: u64) -> Vec<(Dot, Bytes)> {
 }
 
 fn value(kind: KvType, expires: Option<u64>, bytes: Bytes) -> KvValue {
-    KvValue::new(bytes).with(Attributes { kind, content_type: None, expires: expires.map(UnixMillis) })
+    KvValue::new(bytes).with(Attributes {
+        kind,
+        content_type: None,
+        expires: expires.map(UnixMillis),
+    })
 }
 
 fn sum(row: Option<&KvRow>, now: u64) -> i128 {

@@ -216,7 +216,8 @@ impl KvStore<'_> {
         attributes: Attributes,
     ) -> Result<ServedRow, KvWriteError> {
         let (begun, key) = (self.start(), self.encryption_key().await?);
-        let removes = matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
+        let removes =
+            matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
         let needs_read = removes || write.conditions.if_match.is_some();
         let (row, now) = match self.read_siblings(name, write.level).await {
             Ok((row, _, now)) => (row, now),

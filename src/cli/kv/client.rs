@@ -125,7 +125,9 @@ impl KvClient {
             let next = "select a running node with --endpoint or QUORATE_KV_URL";
             transport_error(&error, (endpoint, method), ("the key-value API", next))
         })?;
-        if response.status.is_success() || matches!(response.status, StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_MODIFIED) {
+        if response.status.is_success()
+            || matches!(response.status, StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_MODIFIED)
+        {
             return Ok(response);
         }
         match KvApiError::from_response(&response, method) {

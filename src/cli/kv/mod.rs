@@ -469,8 +469,8 @@ fn list_after(args: &ListArgs, last: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        Entry, KeyArgs, ListArgs, Page, Values, escape_key, preview, render,
-        render_siblings, shell_quote, written_at,
+        Entry, KeyArgs, ListArgs, Page, Values, escape_key, preview, render, render_siblings,
+        shell_quote, written_at,
     };
     use crate::cli::kv::documents::Value;
     use base64::Engine as _;

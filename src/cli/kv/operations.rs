@@ -161,7 +161,10 @@ fn bucket_request(method: Method, bucket: &str, query: Pairs, value: Bytes) -> K
 }
 
 /// Reports a counter as a number, and a set as one member per line.
-pub(super) fn report_typed(response: &HttpResponse, output: OutputFormat) -> anyhow::Result<Report> {
+pub(super) fn report_typed(
+    response: &HttpResponse,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
     let typed = TypedValue { etag: response.header("etag"), ..parse(response)? };
     Report::formatted(output, &typed, |typed| match &typed.value {
         Value::Array(members) => {
@@ -190,7 +193,9 @@ pub(super) async fn update(
     };
     let response = KvClient::new(&key.client)?.send_with(request, writes.headers(*ttl)).await?;
     if response.status == StatusCode::NO_CONTENT {
-        return Report::formatted(output, &super::write_result(&response), |_| "Done.\n".to_owned());
+        return Report::formatted(output, &super::write_result(&response), |_| {
+            "Done.\n".to_owned()
+        });
     }
     report_typed(&response, output)
 }
@@ -228,14 +233,17 @@ pub(super) async fn delete(args: DeleteArgs, output: OutputFormat) -> anyhow::Re
     let DeleteArgs { bucket, key, prefix, force, writes, r, client, all: _ } = args;
     let query = level_query(writes.level, r, writes.w);
     let Some(key) = key else {
-        let (client, range) = (KvClient::new(&client)?, (&*bucket, prefix.as_deref().unwrap_or("")));
+        let (client, range) =
+            (KvClient::new(&client)?, (&*bucket, prefix.as_deref().unwrap_or("")));
         return match force {
             true => delete_prefix(&client, range, query, output).await,
             false => preview_deletion(&client, range, output).await,
         };
     };
-    let (request, context) = ((Method::DELETE, query, writes.headers(None)), writes.context.as_deref());
-    super::write(&KeyArgs { bucket, key, client }, request, context.into(), Bytes::new(), output).await
+    let (request, context) =
+        ((Method::DELETE, query, writes.headers(None)), writes.context.as_deref());
+    super::write(&KeyArgs { bucket, key, client }, request, context.into(), Bytes::new(), output)
+        .await
 }
 
 /// Fails with a list of the keys under `prefix`, unless there are none.
@@ -283,7 +291,8 @@ async fn delete_prefix(
     loop {
         let token = total.next.take().map(|token| ("token", token));
         let query = query.iter().cloned().chain(token).collect();
-        let response = client.send(bucket_request(Method::DELETE, bucket, query, Bytes::new())).await;
+        let response =
+            client.send(bucket_request(Method::DELETE, bucket, query, Bytes::new())).await;
         let progress = || format!("the deletion stopped after {}", counted(total.deleted, "key"));
         let page: Deletion = parse(&response.with_context(progress)?)?;
         total.deleted += page.deleted;
