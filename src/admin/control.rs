@@ -237,6 +237,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support users and roles"))
     }
 
+    /// Returns the data plane of sites, or `None` if this node does not support them.
+    fn placements(&self) -> Option<&std::sync::Arc<crate::sites::Placements>> {
+        None
+    }
+
     /// Returns the sites, or `None` if this node does not support them.
     fn sites(&self) -> Option<crate::sites::Sites> {
         None

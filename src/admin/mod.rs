@@ -24,6 +24,7 @@ mod layout;
 mod model;
 mod nodes;
 mod object_health;
+mod placements;
 mod ranges;
 mod rate_limits;
 mod rebuild;

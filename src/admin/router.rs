@@ -111,6 +111,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::object_health::routes())
         .merge(super::secret::routes())
         .merge(super::sites::routes())
+        .merge(super::placements::routes())
         .merge(super::export::routes())
         .merge(super::iam_import::routes())
         .merge(super::identity::routes())

@@ -26,6 +26,12 @@ impl BucketContents {
         Self(coordinator)
     }
 
+    /// Returns whether a bucket has key-value entries.
+    pub(super) async fn has_values(&self, bucket: &BucketRecord) -> Result<bool, ReplicationError> {
+        Ok(!Box::pin(self.is_table_empty(bucket, TableId::Kv, bucket.level)).await?
+            || !Box::pin(self.is_table_empty(bucket, TableId::Registers, Level::Strong)).await?)
+    }
+
     async fn is_table_empty(
         &self,
         bucket: &BucketRecord,

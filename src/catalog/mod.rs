@@ -111,6 +111,7 @@ pub use replicas::{ReplicaRights, ReplicaSender};
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
 pub use rows::{ChangeSummary, PendingChange};
 pub use service::{Catalog, CatalogLimits};
+pub use site_access::PurgeCursor;
 pub use start::CatalogParts;
 pub use uploads::{
     CompletedPart, CompletionRequest, ExpectedChecksum, ListParts, ListUploads, NewPart, PartsPage,

@@ -16,6 +16,7 @@ use crate::types::{ByteCount, counted};
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::key::format_rights;
+use super::placement::{self, PlacementArgs, SwitchArgs};
 use super::rate_limits::{RateLimitArgs, format_cell};
 use super::report::Report;
 use super::table::{Table, format_time};
@@ -47,7 +48,7 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, default storage class, quota or rate limits
+    /// Change a bucket's consistency level, default storage class, quota, rate limits or sites
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Bucket name
@@ -63,6 +64,21 @@ pub(super) enum BucketCommand {
         quota: QuotaArgs,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
+        #[command(flatten)]
+        sites: PlacementArgs,
+    },
+    /// Move a bucket to another site while clients keep using it
+    ///
+    /// The command copies the objects, pauses writes briefly, and changes the home. The former home
+    /// then deletes its data. Run the command again to resume an interrupted move.
+    Move {
+        /// Bucket name
+        name: String,
+        /// Site that becomes the home
+        #[arg(long, value_name = "SITE")]
+        to: String,
+        #[command(flatten)]
+        options: SwitchArgs,
     },
     /// Transfer a bucket to another account; the previous owner loses its access
     SetOwner {
@@ -156,20 +172,22 @@ pub(super) async fn run(
         }
         BucketCommand::Info { name } => {
             let overview: BucketOverview = admin.get(&path(&name)).await?;
-            Report::formatted(output, &overview, |BucketOverview { report, values }| {
-                let BucketReport { details, rate_limits, logging, website } = report;
-                let BucketDetails { bucket, redundancy } = details;
-                let survival =
-                    redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
-                let logging = logging.as_ref().map(render_logging).unwrap_or_default();
-                let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
-                let settings = logging + &website.unwrap_or_default();
-                render_details(bucket, rate_limits, *values)
-                    + &settings
-                    + &survival.unwrap_or_default()
-            })
+            let report =
+                Report::formatted(output, &overview, |BucketOverview { report, values }| {
+                    let BucketReport { details, rate_limits, logging, website } = report;
+                    let BucketDetails { bucket, redundancy } = details;
+                    let survival =
+                        redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
+                    let logging = logging.as_ref().map(render_logging).unwrap_or_default();
+                    let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
+                    let settings = logging + &website.unwrap_or_default();
+                    render_details(bucket, rate_limits, *values)
+                        + &settings
+                        + &survival.unwrap_or_default()
+                })?;
+            placement::append(report, output, placement::placement_of(admin, &name).await)
         }
-        BucketCommand::Set { name, level, class, quota, rate_limits } => {
+        BucketCommand::Set { name, level, class, quota, rate_limits, sites } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
             let change = rate_limits.change()?;
@@ -178,7 +196,12 @@ pub(super) async fn run(
                 summary = admin.patch(&format!("{}/rate-limits", path(&name)), &change).await?;
             }
             let render = if level.is_some() { render_level_change } else { render_bucket };
-            Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))
+            let report =
+                Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))?;
+            placement::append(report, output, sites.apply(admin, &name).await?)
+        }
+        BucketCommand::Move { name, to, options } => {
+            Box::pin(placement::move_bucket(admin, (&name, &to), &options, output)).await
         }
         BucketCommand::SetOwner { name, owner } => {
             let request = SetOwnerRequest { access_key_id: owner };

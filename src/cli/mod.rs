@@ -36,6 +36,8 @@ mod minio;
 mod node;
 mod object;
 mod object_list;
+mod placement;
+mod placement_output;
 mod rate_limits;
 mod redundancy;
 mod reencoding;

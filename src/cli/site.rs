@@ -13,6 +13,7 @@ use crate::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::placement::PlacementCommand;
 use super::report::Report;
 use super::table::{Table, format_duration, format_time, or_dash};
 use super::value_parsers;
@@ -29,6 +30,8 @@ pub(super) enum SiteCommand {
     Add(AddArgs),
     /// List the sites, with their reachability and the state of their registries
     List,
+    #[command(flatten)]
+    Placement(PlacementCommand),
     /// Print an invitation with which another cluster can add this one within 15 minutes
     Invite,
     /// Replace the endpoints of a site
@@ -142,6 +145,9 @@ pub(super) async fn run(
     let report: SitesReport = match command {
         SiteCommand::Add(args) => add(&admin, args).await?,
         SiteCommand::List => admin.get(PATH).await?,
+        SiteCommand::Placement(command) => {
+            return Box::pin(super::placement::run(&admin, command, output)).await;
+        }
         SiteCommand::Invite => {
             return Report::formatted(output, &invite(&admin).await?, |it| {
                 let expires = format_time(it.expires.0);

@@ -136,6 +136,10 @@ impl KvFrontend {
         Self { limiter, ..self }
     }
 
+    pub(super) fn new_request_id(&self) -> String {
+        format!("{:016x}", self.shared.entropy.next_u64())
+    }
+
     /// Handles one request, and converts any error into an error response. The body is polled only
     /// after the request is authenticated and authorized.
     pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
@@ -144,7 +148,7 @@ impl KvFrontend {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let (parts, body) = request.map(Body::new).into_parts();
-        let id = format!("{:016x}", self.shared.entropy.next_u64());
+        let id = self.new_request_id();
         let span = tracing::debug_span!("kv", request_id = %id);
         let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
         // Each kind of request has a future of its own size, so a waiting read holds little memory.

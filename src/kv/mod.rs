@@ -30,6 +30,7 @@ mod request;
 mod response;
 mod route;
 mod scan;
+mod sites;
 mod update;
 mod value;
 mod waiting;

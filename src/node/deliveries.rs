@@ -50,5 +50,7 @@ pub(super) fn start(node: &Arc<Node>) {
     });
     deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
     node.workers.start([backfill_worker(node.catalog.clone())]);
+    deliveries.0.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
+    node.workers.start(node.placements().workers());
     node.start_dispatcher(Arc::new(deliveries));
 }

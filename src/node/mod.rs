@@ -31,6 +31,7 @@ mod minio_volume;
 mod notifications;
 mod peer_readiness;
 mod peers;
+mod placements;
 mod preflight;
 mod provisioning;
 mod quorum;

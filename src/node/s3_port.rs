@@ -14,6 +14,8 @@ use crate::minio_admin::MinioAdminFrontend;
 use crate::s3::S3Frontend;
 use crate::sites::Sites;
 
+use super::placements::SiteFrontends;
+
 /// The frontends that share the S3 port. Clones are cheap and share their state.
 #[derive(Clone)]
 pub(super) struct S3Port {
@@ -25,6 +27,8 @@ pub(super) struct S3Port {
     pub(super) minio_admin: Arc<MinioAdminFrontend>,
     /// The calls of other sites.
     pub(super) sites: Sites,
+    /// The requests that other sites forward or replicate.
+    pub(super) frontends: Arc<SiteFrontends>,
 }
 
 impl S3Port {
@@ -32,6 +36,9 @@ impl S3Port {
     pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
         if Sites::is_call(request.uri()) {
             return Box::pin(self.sites.serve(request.map(boxed_body))).await.map(Body::new);
+        }
+        if self.frontends.placements.recognizes(&request) {
+            return Box::pin(self.frontends.handle_site(request)).await;
         }
         if self.iam.recognizes(&request) {
             return self.iam.handle(request).await;

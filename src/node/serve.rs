@@ -46,6 +46,7 @@ use super::layout_overrides::warn_about_overrides;
 use super::listeners::HttpListeners;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
+use super::placements::SiteFrontends;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
@@ -547,27 +548,29 @@ async fn open_client_ports(
         },
     );
     let minio_admin = super::minio_admin::frontend(config, node, &clock);
-    let port = S3Port { s3: frontend, iam, minio_admin, sites: node.sites().clone() };
-    let s3 = proxies.unveil(move |request| port.clone().handle(request));
-    listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
-    if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
-        listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
-    }
-    let frontend = KvFrontend::new(
+    let kv = KvFrontend::new(
         node.catalog.clone(),
         KvConfig {
             region: config.s3.region.clone(),
             root_domains: config.s3.root_domains.clone(),
-            clock,
+            clock: Arc::clone(&clock),
             entropy: Arc::clone(entropy),
         },
     )
     .with_rate_limiter(rate_limiter)
     .with_settings(&listeners.limits, config.s3.default_level)
     .with_watch_hub(node.watch_hub.clone());
+    let frontends = SiteFrontends::new(node, frontend.clone(), kv);
+    let sites = node.sites().clone();
+    let port = S3Port { s3: frontend, iam, minio_admin, sites, frontends: Arc::clone(&frontends) };
+    let s3 = proxies.unveil(move |request| port.clone().handle(request));
+    listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
+    if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
+        listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
+    }
     let kv = proxies.unveil(move |request| {
-        let frontend = frontend.clone();
-        async move { frontend.handle(request).await }
+        let frontends = Arc::clone(&frontends);
+        async move { frontends.handle_kv(request).await }
     });
     listeners.open("kv", config.kv.listen, None, kv.clone()).await?;
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {

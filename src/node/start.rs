@@ -222,6 +222,8 @@ pub struct Node {
     pub(super) notifier: OnceLock<crate::events::Notifier>,
     /// The sites, which [`Node::sites`] creates.
     pub(super) sites: OnceLock<crate::sites::Sites>,
+    /// The data plane of sites, which [`Node::placements`] creates.
+    pub(super) placements: OnceLock<Arc<crate::sites::Placements>>,
     /// The replicator of buckets, which is set when the dispatcher starts.
     pub(super) replicator: OnceLock<Arc<Replicator>>,
     /// The monitor that counts degraded, unreadable and lost objects.
@@ -317,6 +319,7 @@ impl Node {
             notifier: OnceLock::new(),
             importer: OnceLock::new(),
             sites: OnceLock::new(),
+            placements: OnceLock::new(),
             replicator: OnceLock::new(),
         });
         node.warn_if_capacity_exceeds_disks();

@@ -11,6 +11,7 @@
 
 mod access_logging;
 mod bucket_owner;
+mod bucket_renewal;
 mod bucket_settings;
 mod bucket_view;
 mod buckets;

@@ -10,6 +10,7 @@ use crate::http::Caller as Peer;
 use crate::rate_limit::RateLimiter;
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::Level;
+use crate::sites::Placements;
 
 use super::access::authorize::Access;
 use super::access::caller::Caller;
@@ -49,6 +50,8 @@ pub(crate) struct FrontendState {
     pub(crate) watch_hub: OnceLock<WatchHub>,
     /// The sender of `s3:ObjectAccessed` events.
     pub(crate) notifier: OnceLock<crate::events::Notifier>,
+    /// The data plane of sites, without which every request is served locally.
+    pub(crate) placements: OnceLock<Arc<Placements>>,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.

@@ -26,6 +26,11 @@ macro_rules! codes {
                 match self { $(Self::$name => $text,)* }
             }
 
+            /// Returns the code with this text.
+            pub(crate) fn from_text(text: &str) -> Option<Self> {
+                [$(Self::$name,)*].into_iter().find(|code| code.text() == text)
+            }
+
             /// Returns the HTTP status code.
             pub(crate) const fn status_number(self) -> u16 {
                 match self { $(Self::$name => $status,)* }

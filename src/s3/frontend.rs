@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use tracing::Instrument as _;
@@ -19,6 +21,7 @@ use crate::http::Caller as Peer;
 use crate::rate_limit::{RateLimiter, is_throttled};
 use crate::registry::settings::Right;
 use crate::replication::{Level, Outcome};
+use crate::sites::Forwarded;
 
 use super::access::attributes::RequestAttributes;
 use super::access::authorize::authorize;
@@ -76,7 +79,7 @@ pub struct S3Config {
 /// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
 #[derive(Clone)]
 pub struct S3Frontend {
-    shared: Arc<FrontendState>,
+    pub(super) shared: Arc<FrontendState>,
 }
 
 impl S3Frontend {
@@ -99,6 +102,7 @@ impl S3Frontend {
             admission: Admission::new(config.requests_max, config.bodies_max),
             watch_hub: OnceLock::new(),
             notifier: OnceLock::new(),
+            placements: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -130,11 +134,20 @@ impl S3Frontend {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let request = request.map(Body::new);
+        let response = match self.shared.placements.get().filter(|it| it.is_active()) {
+            Some(placements) => self.route_between_sites(placements, request).boxed(),
+            None => self.serve_here(request),
+        };
+        response.await
+    }
+
+    /// Serves a request from this cluster's data.
+    pub(super) fn serve_here(&self, request: http::Request<Body>) -> BoxFuture<'_, Reply> {
         let ids = Arc::new(RequestIds::generate(&*self.shared.entropy));
         let span = tracing::debug_span!("s3", request_id = %ids.request);
         // Box the future so that the connection task does not hold the state of every operation
         // inline.
-        Box::pin(self.respond(request, ids).instrument(span)).await
+        Box::pin(self.respond(request, ids).instrument(span))
     }
 
     async fn respond(&self, request: http::Request<Body>, ids: Arc<RequestIds>) -> Reply {
@@ -195,7 +208,11 @@ impl S3Frontend {
     }
 
     /// Parses the request line and headers, taking the bucket from the host or the path.
-    fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+    pub(super) fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+        if let Some(forwarded) = parts.extensions.get::<Arc<Forwarded>>() {
+            let bucket = forwarded.host_bucket.clone();
+            return Request::from_parts(parts, |_| bucket);
+        }
         // PUT and HEAD on `/` have no meaning in path style. For these requests, the host must
         // therefore name a bucket, even if that bucket does not exist yet.
         let may_name_missing_bucket =

@@ -48,6 +48,7 @@ mod ops;
 mod rate_limits;
 mod reply;
 mod request;
+mod sites;
 mod website;
 mod write_context;
 mod xml;

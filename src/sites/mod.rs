@@ -38,6 +38,7 @@ mod join;
 mod link;
 mod list;
 mod membership;
+mod placement;
 mod report;
 mod service;
 mod sync;
@@ -47,5 +48,12 @@ pub use error::SiteError;
 pub use join::AddSite;
 pub use list::{Site, SiteAddress, SiteList};
 pub use membership::Removal;
+pub use placement::{
+    BucketFailover, BucketPlacement, ClientApi, Conflict, ConflictAction, ConflictKind,
+    ConflictReport, CopiesReport, CopyComparison, CopyState, CopyStatus, DifferingKey,
+    FailoverReport, FailoverRequest, Forwarded, FreezeStatus, PlacementError, PlacementProblem,
+    Placements, RequestClass, RoutedRequest, SetPlacementRequest, SiteRequest, SwitchKind,
+    SwitchReport, SwitchRequest, UsageSource, VerifyCopiesRequest,
+};
 pub use report::{SiteReport, SitesReport};
 pub use service::Sites;

@@ -29,6 +29,8 @@ use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Trans
 
 #[path = "admin_identities.rs"]
 mod identities;
+#[path = "admin_placements.rs"]
+mod placements;
 #[path = "admin_sites.rs"]
 mod sites;
 #[path = "admin_targets.rs"]
@@ -81,6 +83,7 @@ fn operations() -> [(&'static str, Vec<Operation>); 12] {
         ("cluster", cluster_operations()),
         ("export", sites::export_operations()),
         ("sites", sites::site_operations()),
+        ("placements", placements::operations()),
         ("membership", membership_operations()),
         ("repair", repair_operations()),
         ("buckets", bucket_operations()),

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::quota_ledger::QuotaReservation;
+use crate::catalog::site_access::check_value_write;
 use crate::causality::CausalContext;
 use crate::env::UnixMillis;
 use crate::registry::BucketRecord;
@@ -183,6 +184,7 @@ impl KvStore<'_> {
         key: &Key,
         write: KvWrite,
     ) -> Result<KvState, KvWriteError> {
+        check_value_write(bucket)?;
         let attributes = self.attributes_of(&write)?;
         let is_limited = write.change != KvChange::Delete
             && (!bucket.settings.quota.is_none()

@@ -371,7 +371,8 @@ impl ClusterControl for AdminBackend {
             None => OwnerId(OPERATOR_OWNER_ID.to_owned()),
         };
         let level = request.level.unwrap_or(self.default_level);
-        let settings = BucketSettings { kv: request.kv, ..BucketSettings::default() };
+        let placement = self.node.placements().initial_placement(None);
+        let settings = BucketSettings { kv: request.kv, placement, ..BucketSettings::default() };
         let creation = CreateBucket {
             n: request.n,
             settings: Arc::new(settings),
@@ -514,6 +515,10 @@ impl ClusterControl for AdminBackend {
 
     async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
         self.retire_generation(request).await
+    }
+
+    fn placements(&self) -> Option<&Arc<crate::sites::Placements>> {
+        Some(self.node.placements())
     }
 
     fn sites(&self) -> Option<crate::sites::Sites> {

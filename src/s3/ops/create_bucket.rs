@@ -98,12 +98,16 @@ impl CreateBucket {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let local_region = &call.shared.region;
         let signed = auth::signed_region(&call.request).filter(|_| call.shared.accepts_any_region);
+        let placements = call.shared.placements.get().filter(|it| it.is_active());
+        let site =
+            placements.and_then(|it| named_location(&document).filter(|name| it.is_site(name)));
         let Configuration { tags, location } =
-            configuration(&document, signed.unwrap_or(local_region))?;
+            configuration(&document, site.as_deref().or(signed).unwrap_or(local_region))?;
+        let placement = placements.and_then(|it| it.initial_placement(site.as_deref()));
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.registry())?;
-        let settings = Arc::new(BucketSettings { tags, ..settings });
+        let settings = Arc::new(BucketSettings { tags, placement, ..settings });
         let Self { name, level, n, locking, kv, .. } = self;
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
@@ -164,6 +168,11 @@ pub(super) struct Configuration {
     tags: Tags,
     /// The `LocationConstraint`, unless it is absent or empty.
     location: Option<String>,
+}
+
+/// Returns the `LocationConstraint` of a valid document.
+fn named_location(document: &[u8]) -> Option<String> {
+    Some(xml::parse(document, &SCHEMA).ok()?.child("LocationConstraint")?.trim().to_owned())
 }
 
 /// Parses a `CreateBucketConfiguration`. Its location, if present, must be `region`.

@@ -80,7 +80,7 @@ fn check_algorithm(
 ///
 /// # Errors
 /// Returns `NoSuchUpload` if the value is not a valid upload ID.
-pub(super) fn upload_id(request: &Request) -> Result<UploadId, S3Error> {
+pub(crate) fn upload_id(request: &Request) -> Result<UploadId, S3Error> {
     let text = request.query.get("uploadId").unwrap_or_default();
     // A client must not alter the data of a replica that is being received.
     let is_allowed = |upload: &UploadId| {

@@ -52,6 +52,26 @@ health_codes! {
         action: "Repair the file or the webhook that the finding names. If the destination is only \
             too slow, raise `audit.webhook_batch_size` or `audit.queue_size`. Dropped lines cannot \
             be recovered.";
+    BucketCopyDiffers = "BUCKET_COPY_DIFFERS", Warning,
+        meaning: "The last comparison of a bucket's copy with its home found keys that differ, \
+            although no change of them was in transit.",
+        action: "Run `quorate site verify` to list the keys. With `--repair`, the sites exchange \
+            them, and the next comparison clears the finding.";
+    BucketFailedOver = "BUCKET_FAILED_OVER", Warning,
+        meaning: "A bucket was failed over, and its former home has not delivered its last writes \
+            yet. The new home keeps every change for that site meanwhile.",
+        action: "Start the failed site. If it is lost, give it up with `quorate site remove`, and \
+            add a copy at another site.";
+    BucketFrozen = "BUCKET_FROZEN", Warning,
+        meaning: "A switch between sites has paused the writes to a bucket for more than 10 \
+            seconds. The pause ends by itself at the timeout of the switch.",
+        action: "Wait for the switch, run the command again to resume it, or end it with \
+            `quorate site switch BUCKET --cancel`.";
+    BucketHomeDown = "BUCKET_HOME_DOWN", Warning,
+        meaning: "The home site of a bucket has not responded for 10 seconds, so the requests that \
+            need the home fail.",
+        action: "Restore the site or the network. If the site is lost, run \
+            `quorate site failover SITE`.";
     BytesMissing = "BYTES_MISSING", Warning,
         meaning: "Some rows refer to object data that is not yet stored on all of their replicas.",
         action: "Start any node that is down. Repair then fetches the data; `quorate repair status` \
@@ -278,6 +298,11 @@ health_codes! {
             is the principal, buckets, identities and settings cannot change.",
         action: "Restore the site or the network, or correct the site's endpoints with \
             `quorate site set`. If the site is lost, run `quorate site failover`.";
+    SiteWriteConflicts = "SITE_WRITE_CONFLICTS", Warning,
+        meaning: "A site returned after a failover with writes to keys that the new home had also \
+            written. Its writes lost, and were set aside.",
+        action: "List them with `quorate site conflicts`, recover what you need, and delete them \
+            with `quorate site conflicts --delete --force`.";
     TargetBacklogFull = "TARGET_BACKLOG_FULL", Conditional,
         meaning: "An event target has reached its limit of pending events. The finding is critical \
             if the target rejects the writes that cause events, and a warning if it drops the events.",

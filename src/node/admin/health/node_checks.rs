@@ -32,6 +32,7 @@ impl Node {
         findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(disks::findings(peers));
         findings.extend(self.site_findings());
+        findings.extend(self.placement_findings());
         let is_reported_at_capacity = |node: &&NodeStatus| {
             let is_same_node_at_capacity =
                 |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
