@@ -141,6 +141,10 @@ impl ChangeRecorder {
             (Effect::Write, None) => Some(self.deletion_kind()),
         };
         self.stamp_record((current, new), (effect, kind), &mut outbox);
+        let is_removal = new.object.is_none() && new.version_state.is_none();
+        if is_removal && matches!(effect, Effect::RecordedElsewhere(_)) {
+            self.retain_for_import(&mut outbox);
+        }
         let Some(kind) = kind else { return Ok(outbox) };
         let (version, before, after) = match effect {
             // The replica is in its own row, and may be older than the current version.
@@ -154,6 +158,17 @@ impl ChangeRecorder {
         match was_full && outbox.entries.len() > count {
             true => Err(RecordError::OutboxFull),
             false => Ok(outbox),
+        }
+    }
+
+    /// Records the deletion of a key's last version in its object record, which is the only row
+    /// that an import consults.
+    fn retain_for_import(&self, outbox: &mut Outbox) {
+        for import in self.settings.subscriptions.of(Purpose::Import) {
+            if outbox.pending(import.id).next().is_none() {
+                let summary = ChangeSummary::bare(EventKind::Delete, None);
+                outbox.push(self.times, vec![import.id], summary);
+            }
         }
     }
 

@@ -66,7 +66,7 @@ class Listener(contextlib.AbstractContextManager):
                 for line in lines:
                     self.lines.put(json.loads(line))
             self.lines.put("ended")
-        except (OSError, http.client.HTTPException, ValueError):
+        except (OSError, http.client.HTTPException, ValueError, AttributeError):  # The test may close the response.
             self.lines.put("aborted")
 
     def line(self):
