@@ -128,7 +128,8 @@ def test_nats_without_jetstream_passes_events_to_subscribers(node, tmp_path):
 def test_nats_with_tls_and_permissions(node, tmp_path):
     ca, certificate, key = certificates(tmp_path)
     user = f'{{ user: writer, password: "{PASSWORD}", permissions: {{ publish: {{ deny: "denied" }} }} }}'
-    server = Nats(tmp_path, f'tls {{ cert_file: "{certificate}", key_file: "{key}" }}\nauthorization {{ users: [{user}] }}')
+    tls = f'tls {{ cert_file: "{certificate}", key_file: "{key}" }}'
+    server = Nats(tmp_path, f"{tls}\nauthorization {{ users: [{user}] }}")
     address = f"127.0.0.1:{server.port}"
     with server.started():
         assert probe(node, "nats-tls", f"nats+tls://{LOGIN}{address}/events", "--ca-file", ca) is None
@@ -159,7 +160,8 @@ def test_rabbitmq_keeps_unroutable_events_pending_and_survives_a_crash(node, tmp
         receive_in_order(messages, fetch, [1, 2])
 
         assert probe(node, "existing-queue", f"{address}/?queue=events") is None
-        assert probe(node, "amqp-tls", f"amqps://{LOGIN}127.0.0.1:{server.tls_port}?queue=new", "--ca-file", server.ca) is None
+        secure = f"amqps://{LOGIN}127.0.0.1:{server.tls_port}?queue=new"
+        assert probe(node, "amqp-tls", secure, "--ca-file", server.ca) is None
         assert fetch("new")[0]["Event"] == "s3:TestEvent"
         assert "NOT_FOUND" in probe(node, "no-exchange", f"{address}?exchange=missing")
         error = probe(node, "amqp-wrong", f"amqp://writer:hunter2@127.0.0.1:{server.port}?queue=events")

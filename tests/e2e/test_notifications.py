@@ -114,7 +114,11 @@ def test_versions_and_filters_in_the_aws_format(node, s3, hook):
     version, marker = s3.put_object(**at, Body=b"1")["VersionId"], s3.delete_object(**at)["VersionId"]
     s3.delete_object(**at, VersionId=version)
 
-    expected = {"ObjectCreated:Put": version, "ObjectRemoved:DeleteMarkerCreated": marker, "ObjectRemoved:Delete": version}
+    expected = {
+        "ObjectCreated:Put": version,
+        "ObjectRemoved:DeleteMarkerCreated": marker,
+        "ObjectRemoved:Delete": version,
+    }
     assert sorted((it["event"], it["versionId"]) for it in hook.wait_for(3)) == sorted(expected.items())
     record = hook.messages[0]["Records"][0]
     assert list(hook.messages[0]) == ["Records"] and record["eventSource"] == "aws:s3"
@@ -177,7 +181,7 @@ def test_secrets_are_never_shown(cluster, node, hook, tmp_path):
     assert "does not exist" in failure(node, "test", "missing")
 
 
-def test_a_test_checks_certificates_and_credentials_and_follows_no_redirect(cluster, node, bucket, hook, new_hook, tmp_path):
+def test_untrusted_targets_wrong_keys_and_redirects_fail(cluster, node, bucket, hook, new_hook, tmp_path):
     ca, *server = certificates(tmp_path)
     secure = new_hook(tls=tuple(server)).start()
     target(node, "add", "secure", secure.url)
