@@ -210,6 +210,7 @@ def test_a_hot_key_keeps_its_order_when_the_target_moves(cluster, node, s3, new_
     assert f"{bucket} (notification, 41 pending)" in failure(node, "remove", bucket)
     kept = refusal(lambda: s3.delete_bucket(Bucket=bucket))
     assert "has not received" in kept["Message"] and "127.0.0.1" not in kept["Message"]
+    assert "refused" in wait_for_finding(node, "TARGET_FAILING", bucket)["summary"]
     target(node, "set", bucket, "--url", hook.url)
 
     assert [it.get("size") for it in hook.wait_for(41)] == [*range(1, 41), None]
@@ -268,13 +269,12 @@ def test_a_full_backlog_blocks_writes_or_drops_events(node, s3, new_hook):
     assert all(put() for _ in range(3))
     wait_for_finding(node, "TARGET_BACKLOG_HIGH", bucket)
     assert all(put() for _ in range(3))
-    assert wait_for_finding(node, "TARGET_BACKLOG_FULL", bucket)["level"] == "critical"
+    assert "rejected" in wait_for_finding(node, "TARGET_BACKLOG_FULL", bucket)["summary"]
     assert not put() and s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 6
 
     target(node, "set", bucket, "--overflow", "drop")
     until(put, DELIVERY_SECONDS, lambda: "writes are still blocked")
     assert node.metric("quorate_outbox_dropped_total") == 1
-    assert "refused" in wait_for_finding(node, "TARGET_FAILING", bucket)["summary"]
     down.start()
     wait_for_target(node, bucket, lambda it: it["pending"] == 0)
     assert sorted(it["key"] for it in down.wait_for(6)) == stored[:6]

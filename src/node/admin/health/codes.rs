@@ -303,9 +303,10 @@ health_codes! {
             written. Its writes lost, and were set aside.",
         action: "List them with `quorate site conflicts`, recover what you need, and delete them \
             with `quorate site conflicts --delete --force`.";
-    TargetBacklogFull = "TARGET_BACKLOG_FULL", Conditional,
-        meaning: "An event target has reached its limit of pending events. The finding is critical \
-            if the target rejects the writes that cause events, and a warning if it drops the events.",
+    TargetBacklogFull = "TARGET_BACKLOG_FULL", Warning,
+        meaning: "An event target has reached its limit of pending events. Depending on its \
+            overflow policy, writes that would cause an event are rejected, or their events are \
+            dropped.",
         action: "Repair the target, or raise its limit with \
             `quorate target set NAME --backlog-limit NUMBER`.";
     TargetBacklogHigh = "TARGET_BACKLOG_HIGH", Warning,

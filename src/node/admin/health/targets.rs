@@ -1,6 +1,6 @@
 //! Health findings about the targets and sites that have not received a bucket's changes.
 
-use crate::admin::{Finding, HealthLevel};
+use crate::admin::Finding;
 use crate::catalog::TargetBacklog;
 use crate::env::UnixMillis;
 use crate::node::start::Node;
@@ -38,9 +38,9 @@ fn limit_finding(
     (limit, policy): (u64, OverflowPolicy),
 ) -> Option<Finding> {
     let TargetBacklog { target, pending, .. } = backlog;
-    let (level, effect) = match policy {
-        OverflowPolicy::Block => (HealthLevel::Critical, "writes that cause an event are rejected"),
-        OverflowPolicy::Drop => (HealthLevel::Warn, "new events are dropped"),
+    let effect = match policy {
+        OverflowPolicy::Block => "writes that cause an event are rejected",
+        OverflowPolicy::Drop => "new events are dropped",
     };
     let state = format!("target {target} has {}", counted(*pending, "pending event"));
     let next = format!(
@@ -49,7 +49,9 @@ fn limit_finding(
     );
     if *pending >= limit {
         let summary = format!("{state} and has reached its limit of {limit}, so {effect}");
-        return Some(HealthCode::TargetBacklogFull.conditional_finding(level, summary, next));
+        // A critical finding would fail `/health/cluster`, so one receiver's outage could make a load
+        // balancer remove every node.
+        return Some(HealthCode::TargetBacklogFull.finding(summary, next));
     }
     let summary = format!("{state}; at {limit}, {effect}");
     (*pending >= limit.div_ceil(2)).then(|| HealthCode::TargetBacklogHigh.finding(summary, next))
@@ -79,10 +81,7 @@ fn delay_finding(backlog: &TargetBacklog, now: UnixMillis) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        HealthLevel, OverflowPolicy, Purpose, TargetBacklog, UnixMillis, delay_finding,
-        limit_finding,
-    };
+    use super::{OverflowPolicy, Purpose, TargetBacklog, UnixMillis, delay_finding, limit_finding};
 
     fn backlog(pending: u64, error: Option<&str>) -> TargetBacklog {
         let (target, error) = ("t".to_owned(), error.map(str::to_owned));
@@ -90,12 +89,12 @@ mod tests {
     }
 
     #[test]
-    fn backlog_warns_at_half_and_is_critical_if_it_blocks_writes() {
+    fn backlog_is_reported_at_half_and_at_its_limit() {
         let finding = |pending, policy| limit_finding(&backlog(pending, None), (10, policy));
         assert!(finding(4, OverflowPolicy::Block).is_none());
         assert_eq!(finding(5, OverflowPolicy::Block).unwrap().code, "TARGET_BACKLOG_HIGH");
-        assert_eq!(finding(10, OverflowPolicy::Block).unwrap().level, HealthLevel::Critical);
-        assert_eq!(finding(10, OverflowPolicy::Drop).unwrap().level, HealthLevel::Warn);
+        assert_eq!(finding(10, OverflowPolicy::Block).unwrap().code, "TARGET_BACKLOG_FULL");
+        assert!(finding(10, OverflowPolicy::Drop).unwrap().summary.contains("dropped"));
     }
 
     #[test]
