@@ -722,6 +722,30 @@ pub const TABLE: &[Entry] = &[
         "a late copy revives a deleted key",
     ),
     test(
+        Mutation::SiteCommitsStaleValue,
+        ("strong", "site_registry::change_at_a_stale_site_keeps_the_earlier_change"),
+        1,
+        "one site's change overwrites another's",
+    ),
+    test(
+        Mutation::PromotionWithoutHandover,
+        ("strong", "site_registry::new_principal_has_the_last_change_of_its_predecessor"),
+        1,
+        "an acknowledged registry change is lost",
+    ),
+    test(
+        Mutation::DeletionWithoutHome,
+        ("strong", "site_registry::bucket_with_data_at_its_home_cannot_be_deleted_elsewhere"),
+        1,
+        "a bucket with data is deleted",
+    ),
+    test(
+        Mutation::PrincipalIgnoresTerm,
+        ("strong", "site_registry::isolated_principal_steps_down_and_reports_its_lost_change"),
+        1,
+        "two sites remain principal",
+    ),
+    test(
         Mutation::OverwriteDropsOutbox,
         ("strong", "outbox::deletion_is_not_purged_before_it_is_delivered"),
         1,

@@ -36,7 +36,7 @@ use crate::types::Key;
 use super::metrics::BACKFILL_QUEUED;
 
 /// The prefix of the names of checkpoints. They are local to a cluster.
-const DOCUMENT_PREFIX: &str = "backfill:";
+const DOCUMENT_PREFIX: &str = "local/backfill:";
 
 /// The interval at which an idle worker looks for work.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);

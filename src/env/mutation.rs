@@ -297,6 +297,14 @@ mutations! {
     ImportOverDeletion = "import-over-deletion",
     /// A copy that is in flight when its import ends is stored in the new bucket epoch.
     ImportAfterEnd = "import-after-end",
+    /// A site commits a registry change at the principal although its own copy was stale.
+    SiteCommitsStaleValue = "site-commits-stale-value",
+    /// A planned promotion does not wait until the new principal has copied the registry.
+    PromotionWithoutHandover = "promotion-without-handover",
+    /// A site deletes a bucket without asking the bucket's home.
+    DeletionWithoutHome = "deletion-without-home",
+    /// A principal site ignores a site list with a higher term.
+    PrincipalIgnoresTerm = "principal-ignores-term",
     /// A condition in a shared Paxos round does not see the earlier writes of that round.
     BatchIgnoresEarlierWrites = "batch-ignores-earlier-writes",
     /// A node reports an expired key as absent without writing a tombstone.

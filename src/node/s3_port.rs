@@ -34,7 +34,7 @@ pub(super) struct S3Port {
 impl S3Port {
     /// Handles one request with the frontend that recognizes it.
     pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
-        if Sites::is_call(request.uri()) {
+        if Sites::is_call(&request) {
             return Box::pin(self.sites.serve(request.map(boxed_body))).await.map(Body::new);
         }
         if self.frontends.placements.recognizes(&request) {

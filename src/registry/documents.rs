@@ -8,6 +8,8 @@
 //! [`Registry::document`] is cheap enough for a request path. It decodes each version of a document
 //! once, and afterwards takes a read lock and does not allocate.
 //!
+//! All sites share a document, and an export contains it, unless its name starts with `local/`.
+//!
 //! # Failure handling
 //! - *Two nodes change a document at the same time.* One compare-and-swap fails, and that node
 //!   repeats its change on the new value.

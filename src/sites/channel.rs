@@ -317,10 +317,15 @@ impl Sites {
         opened.ok_or_else(|| failed(Outcome::Unknown, "the response is not from this site"))
     }
 
-    /// Returns whether a request on the S3 port is a call, which [`Sites::serve`] handles.
+    /// Returns whether a request on the S3 port is a call, which [`Sites::serve`] handles. With
+    /// virtual-hosted-style addressing, the path is a valid object key, but S3 has no POST to an object
+    /// without a query.
     #[must_use]
-    pub fn is_call(uri: &Uri) -> bool {
-        uri.path().starts_with(CALL_PREFIX)
+    pub fn is_call<B>(request: &Request<B>) -> bool {
+        let uri = request.uri();
+        request.method() == Method::POST
+            && uri.query().is_none()
+            && uri.path().starts_with(CALL_PREFIX)
     }
 
     /// Handles a call from another site.

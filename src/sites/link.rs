@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::settings::BucketSettings;
 use crate::registry::{
     BucketName, BucketRecord, DecidingSite, DeletingSite, Entry, EntryDigest, EntryKey,
@@ -183,7 +184,7 @@ impl Sites {
         if current.digest == wanted.map(Entry::digest) {
             return Ok(());
         }
-        if current.digest != base {
+        if current.digest != base && !is_planted(Mutation::SiteCommitsStaleValue) {
             return Err(SiteError::Conflict);
         }
         let request = Commit { key: key.clone(), base: current.version, wanted: wanted.cloned() };
@@ -256,7 +257,7 @@ impl Sites {
     async fn prepare_deletion(&self, bucket: &BucketRecord) -> Result<DeletingSite, SiteError> {
         let (own, identity) = (self.membership()?, (&bucket.name, bucket.created));
         let Some(placement) = &bucket.settings.placement else { return Ok(DeletingSite::Local) };
-        if placement.home != own.local {
+        if placement.home != own.local && !is_planted(Mutation::DeletionWithoutHome) {
             self.call::<_, ()>(&placement.home, DELETE_ROUTE, &identity, CHANGE_TIMEOUT).await?;
             if let Err(error) = self.refresh(&EntryKey::Bucket(bucket.name.clone())).await {
                 tracing::debug!(bucket = %bucket.name, %error, "failed to apply a bucket deletion");

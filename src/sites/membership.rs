@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::settings::{BucketSettings, Placement, PlacementChange};
 use crate::registry::{BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RegistryError};
 
@@ -270,7 +271,9 @@ impl Sites {
         }
         self.change_list(|list| {
             list.require(to)?;
-            list.handover_from = Some(std::mem::replace(&mut list.principal, to.to_owned()));
+            let former = std::mem::replace(&mut list.principal, to.to_owned());
+            list.handover_from =
+                Some(former).filter(|_| !is_planted(Mutation::PromotionWithoutHandover));
             list.term += 1;
             Ok(())
         })

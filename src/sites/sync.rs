@@ -17,6 +17,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, NextStep, Step, UnixMillis, Worker};
 use crate::registry::settings::Placement;
 use crate::registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
@@ -174,9 +175,14 @@ impl Sites {
     /// Exchanges the site list with one site, which need not be in the list.
     pub(super) async fn exchange_status(&self, own: &Membership, site: &Site) {
         let peer = Peer { site, sender: &own.local, key: &own.list.key };
-        let started = self.clock().monotonic();
-        let reply: Result<(Arc<SiteList>, SyncStatus), _> =
-            self.call_peer(peer, STATUS_ROUTE, &own.list, STATUS_TIMEOUT).await;
+        let mut started = self.clock().monotonic();
+        let exchange = || self.call_peer(peer, STATUS_ROUTE, &own.list, STATUS_TIMEOUT);
+        let mut reply: Result<(Arc<SiteList>, SyncStatus), _> = exchange().await;
+        // One endpoint that drops packets must not make the whole site look unreachable.
+        if reply.is_err() && site.endpoints.len() > 1 && self.is_reachable(&site.name) {
+            started = self.clock().monotonic();
+            reply = exchange().await;
+        }
         let now = self.clock().monotonic();
         let result = match reply {
             Ok((list, status)) => {
@@ -203,7 +209,9 @@ impl Sites {
     /// Stores `list` if it is newer than this site's list, or starts to leave if it says so.
     pub(super) async fn adopt(&self, list: Arc<SiteList>) -> Result<(), SiteError> {
         let own = self.membership()?;
-        if !list.is_newer_than(&own.list) {
+        let is_stubborn =
+            is_planted(Mutation::PrincipalIgnoresTerm) && own.list.principal == own.local;
+        if !list.is_newer_than(&own.list) || is_stubborn {
             return Ok(());
         }
         let is_leaving = match list.site(&own.local) {

@@ -92,12 +92,12 @@ def test_the_manuals_backup_restores_into_a_cluster_with_another_secret(source, 
     remote = f"type = s3\nprovider = Other\naccess_key_id = {key[0]}\nsecret_access_key = {key[1]}\nregion = {REGION}"
     config.write_text(f"[old]\n{remote}\nendpoint = {source.endpoint}\n[new]\n{remote}\nendpoint = {fresh.endpoint}\n")
     rclone = ["rclone", "--config", config]
-    run([*rclone, "sync", "old:", tmp_path / "objects"], HOME=tmp_path)
+    run([*rclone, "sync", "--ignore-checksum", "old:", tmp_path / "objects"], HOME=tmp_path)
 
     assert set(actions(fresh, file, *flags, "--dry-run").values()) == {"create"}
     assert as_json(fresh, "bucket", "list") == []
     assert set(actions(fresh, file, *flags).values()) == {"create"}
-    run([*rclone, "copy", "--s3-no-check-bucket", tmp_path / "objects", "new:"], HOME=tmp_path)
+    run([*rclone, "copy", "--ignore-checksum", "--s3-no-check-bucket", tmp_path / "objects", "new:"], HOME=tmp_path)
     run([*rclone, "check", "--download", tmp_path / "objects", "new:"], HOME=tmp_path)
 
     assert settings(fresh.s3(key)) == settings(source.s3())

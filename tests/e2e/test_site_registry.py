@@ -138,21 +138,23 @@ def test_a_level_change_is_applied_at_every_site(nodes):
     for level in ["strict", "strong"]:
         north.cli("bucket", "set", bucket, "--level", level)
         for node in (east, west):
-            show = ("bucket", "show", bucket, "-o", "json")
+            show = ("bucket", "info", bucket, "-o", "json")
             eventually(lambda n=node, s=show, want=level: json.loads(n.cli(*s).stdout)["level"] == want, level)
 
 
 def test_exactly_one_site_wins_a_bucket_name(nodes):
-    def create(node, name):
+    clients = [node.s3() for node in nodes]
+
+    def create(s3, name):
         try:
-            node.s3().create_bucket(Bucket=name)
+            s3.create_bucket(Bucket=name)
         except ClientError as error:
             return error.response["Error"]["Code"]
         return "created"
 
     with ThreadPoolExecutor(3) as pool:
         for number in range(4):
-            results = pool.map(create, nodes, [f"contested-{number}"] * 3)
+            results = pool.map(create, clients, [f"contested-{number}"] * 3)
             assert sorted(results) == ["BucketAlreadyExists", "BucketAlreadyExists", "created"]
 
 
@@ -229,6 +231,7 @@ def test_requests_without_the_site_key_and_bad_arguments_are_rejected(nodes):
     fails(east.cli("site", "remove", "west", "--force", check=False), "home of these buckets", "from-west")
 
 
+@pytest.mark.lengthy
 def test_a_conflict_prevents_joining_and_a_removed_site_is_separate_again(new_cluster):
     east, west = (new_cluster(1).nodes[0] for _ in range(2))
     for node in (east, west):

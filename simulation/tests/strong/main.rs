@@ -15,4 +15,5 @@ mod registers;
 mod registry;
 mod replicas;
 mod rules;
+mod site_registry;
 mod uploads;
