@@ -124,10 +124,11 @@ class Tab:
     def session(self):
         return self.page.evaluate("sessionStorage.getItem('quorate.session')")
 
-    def pictures(self, name):
+    def pictures(self, name, settle_seconds=0):
         """Saves the page in light, dark and phone size, if E2E_CONSOLE_PICTURES names a directory."""
         if not (directory := os.environ.get("E2E_CONSOLE_PICTURES")):
             return
+        self.page.wait_for_timeout(settle_seconds * 1000)
         size = self.page.viewport_size
         for look, scheme, width in (("dark", "dark", 1280), ("phone", "light", 375), ("light", "light", 1280)):
             self.page.emulate_media(color_scheme=scheme)

@@ -347,7 +347,7 @@ def test_pdf_files_and_videos_are_previewed_without_an_origin(owner, s3, bucket)
             60,
             lambda: "the PDF viewer did not start",
         )
-    owner.pictures("pdf")
+    owner.pictures("pdf", settle_seconds=10)
 
 
 def test_copied_commands_work_and_names_are_displayed_in_order(operator, cluster, s3, bucket, tmp_path):
@@ -460,7 +460,7 @@ def test_an_outage_is_visible_to_operators_and_explained_to_users(new_tab, new_c
     tab.pictures("outage-ring")
 
     cluster.nodes[1].kill()
-    wait_until_down(node, cluster.nodes[1])
+    wait_until_down(node, *cluster.nodes[1:])
     tab.follow("Cluster")
     expect(tab.page.locator(".figure.bad")).to_contain_text(["1 of 3", "1,024 without a quorum"])
     for page in ("objects", "object", "values"):

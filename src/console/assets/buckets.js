@@ -97,7 +97,7 @@ function listing(buckets, usage) {
   if (!buckets.length) return empty('No buckets match your search.');
   const limits = (it) => [quota(it.quota), rateLimits(it.rate_limits)].filter((text) => text !== 'none').join(', ') || 'none';
   return [table('Buckets', [
-    { title: 'Bucket', kind: 'name prose', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
+    { title: 'Bucket', kind: 'name prose roomy', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
     { title: 'Objects', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => count(holds.objects)) },
     { title: 'Size', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => bytes(holds.bytes)) },
     { title: 'Consistency level', kind: 'wide-only', cell: (it) => it.level },

@@ -30,7 +30,7 @@ function textOf(data) {
 }
 
 function sandbox(content) {
-  const frame = h('iframe.preview', { src: 'sandbox.html', sandbox: 'allow-scripts', title: 'Preview' });
+  const frame = h('iframe.preview', { src: 'sandbox.html', sandbox: 'allow-scripts', allow: content.player && 'fullscreen *', title: 'Preview' });
   // A frame without an origin cannot be named as the receiver.
   frame.onload = () => frame.contentWindow.postMessage({ ...content, scheme: getComputedStyle(frame).colorScheme }, '*');
   return frame;

@@ -84,7 +84,7 @@ function finder(buckets, { bucket, key }, found) {
 export async function show(page) {
   let [model, buckets] = await Promise.all([survey(), own('GET', 'buckets').catch(() => [])]);
   let [node, number] = [page.parameters.node, null];
-  const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div')];
+  const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div.stack.tight')];
   const numberField = field({ label: 'Partition number', type: 'number', min: 0, placeholder: '0',
     oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
   const mark = () => {
