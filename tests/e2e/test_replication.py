@@ -1,5 +1,6 @@
 """Bucket replication from one Quorate cluster to another: the configuration, the delivery and the commands."""
 
+import os
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -30,7 +31,7 @@ DISABLED = {"Status": "Disabled"}
 
 @pytest.fixture(scope="module")
 def source(new_module_cluster):
-    return new_module_cluster(3)
+    return new_module_cluster(3, s3_config='lifecycle_day = "1s"')
 
 
 @pytest.fixture(scope="module")
@@ -206,9 +207,31 @@ def test_changes_survive_an_outage_of_the_target_and_the_loss_of_a_node(pair, so
     source.nodes[1].start(wait="ready")
 
 
+def test_lifecycle_rules_wait_for_replication(pair):
+    it = pair()
+    it.remote.delete_bucket(Bucket=it.copy)
+    replicate(it.s3, it.bucket, rule(it.arn, Filter={"Prefix": "k/replicated"}))
+    for key in ("k/replicated", "k/unselected"):
+        it.s3.put_object(Bucket=it.bucket, Key=key, Body=b"x")
+    expiry = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    it.s3.put_bucket_lifecycle_configuration(Bucket=it.bucket, LifecycleConfiguration={"Rules": [expiry]})
+
+    def remain(*keys):
+        def listed():
+            return tuple(found["Key"] for found in it.s3.list_objects_v2(Bucket=it.bucket).get("Contents", []))
+
+        until(lambda: listed() == keys, PATIENCE_SECONDS, lambda: f"the bucket contains {listed()}")
+
+    remain("k/replicated")
+    it.remote.create_bucket(Bucket=it.copy)
+    remain()
+    assert stored(it.remote, it.copy) == {"k/replicated": b"x"}
+
+
 @pytest.mark.lengthy
 def test_a_backfill_resumes_from_its_checkpoint_on_another_node(new_cluster, destination):
-    cluster, count = new_cluster(3), 4000
+    """The scan must outlast its first checkpoint. With an unoptimized build, set E2E_BACKFILL_OBJECTS=1000."""
+    cluster, count = new_cluster(3), int(os.environ.get("E2E_BACKFILL_OBJECTS", "20000"))
     s3, remote = cluster.nodes[0].s3(), destination.nodes[0].s3()
     bucket, copy = new_bucket(s3), new_bucket(remote)
     with ThreadPoolExecutor(8) as pool:
@@ -221,12 +244,13 @@ def test_a_backfill_resumes_from_its_checkpoint_on_another_node(new_cluster, des
 
     def has_checkpoint():
         backfill = state(cluster.nodes[0], bucket)["backfill"]
-        return backfill is None or backfill["queued"] > 0
+        assert backfill, "the backfill finished before its first checkpoint"
+        return backfill["queued"] > 0
 
     until(has_checkpoint, PATIENCE_SECONDS, lambda: "the backfill saved no checkpoint")
     scanner, survivor, other = sorted(cluster.nodes, key=queued, reverse=True)
     scanner.kill()
 
     catch_up(survivor, bucket)
-    assert queued(survivor) + queued(other) < count
+    assert 0 < queued(survivor) + queued(other) < count
     assert verify(survivor, bucket) == (0, {})

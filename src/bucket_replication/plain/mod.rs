@@ -189,7 +189,7 @@ impl PlainDelivery<'_> {
 
     /// Makes the destination's current object equal to `current`.
     async fn send_current(&self, current: Option<ObjectReader>) -> Result<(), PlainError> {
-        let (key, kind) = (self.request.key.as_str(), self.request.change.summary.kind);
+        let key = self.request.key.as_str();
         let identity = |reader: &ObjectReader| headers::digest(&reader.head);
         let sent = current.as_ref().map(identity);
         match current {
@@ -197,7 +197,6 @@ impl PlainDelivery<'_> {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
                 let remote = Remote::read(self.client, key).await?;
                 match remote.head().filter(|head| headers::is_replica_of(head, &reader.head)) {
-                    Some(_) if kind.is_creation() => return Ok(()),
                     Some(head) => return self.send_attributes(&reader.head, head, None).await,
                     None => self.send_object(reader, rule, &remote).boxed().await?,
                 }

@@ -18,6 +18,7 @@
 //!   idempotent. An expired object does not get two delete markers, because the second deletion
 //!   finds a different write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
+//! - *A replication target has not received a version.* The version is retained, as in S3.
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
 //!   its peers (`NodeContext::time_of_day`).
 //! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
@@ -269,6 +270,9 @@ impl GarbageCollector {
         rank: VersionPosition,
     ) -> Result<(), CatalogError> {
         let Some(deletion) = version.expiry(rank) else { return Ok(()) };
+        if Box::pin(self.awaits_replication(bucket, version)).await? {
+            return Ok(());
+        }
         let label = match rank {
             VersionPosition::Current => "object",
             VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. }
@@ -291,6 +295,22 @@ impl GarbageCollector {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns whether a replication target has yet to receive `version`.
+    async fn awaits_replication(
+        &self,
+        bucket: &BucketRecord,
+        version: &ListedVersion,
+    ) -> Result<bool, CatalogError> {
+        let targets = || bucket.settings.subscriptions.of(Purpose::Replication);
+        if version.is_marker || targets().next().is_none() {
+            return Ok(false);
+        }
+        let id = bucket.is_versioned().then_some(version.id);
+        let outbox = self.catalog.read_object_row(bucket, &version.head.key).await?.row;
+        let outbox = outbox.and_then(|row| row.outbox);
+        Ok(outbox.is_some_and(|outbox| targets().any(|target| outbox.is_pending(target.id, id))))
     }
 
     async fn abort_incomplete_uploads(
