@@ -36,6 +36,7 @@ CLUSTER := scripts/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
+	sites sites-stop sites-clean site-kill \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
@@ -114,6 +115,18 @@ node-start: ## Restart one stopped local node (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
 benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain benchmark-tenants: export QUORATE_BIN := $(RELEASE)/release/quorate
+
+sites: build ## Start two local clusters (NODES=3 each), joined as the sites east and west
+	@scripts/local-sites.sh start $(NODES)
+
+sites-stop: ## Stop both local sites and keep their data
+	@scripts/local-sites.sh stop
+
+sites-clean: ## Stop both local sites and delete their data
+	@scripts/local-sites.sh clean
+
+site-kill: ## Kill all nodes of one local site (SITE=east)
+	@scripts/local-sites.sh kill "$(SITE)"
 
 bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)

@@ -250,6 +250,31 @@ groups:
         expr: increase(quorate_access_log_records_dropped_total{reason!="rejected"}[15m]) > 0
         annotations:
           summary: "This node has dropped S3 server access log records ({{ $labels.reason }}). Run 'quorate status' and 'quorate workers'."
+      - alert: QuorateBucketFrozen
+        expr: quorate_site_placement_problems{problem="frozen"} > 0
+        for: 1m
+        annotations:
+          summary: "A switch between sites has paused the writes to buckets: {{ $value }}. Run 'quorate site buckets'."
+      - alert: QuorateBucketHomeDown
+        expr: quorate_site_placement_problems{problem="home_down"} > 0
+        for: 1m
+        annotations:
+          summary: "The home site of buckets is unreachable: {{ $value }}. Restore it, or run 'quorate site failover SITE'."
+      - alert: QuorateBucketFailedOver
+        expr: quorate_site_placement_problems{problem="failed_over"} > 0
+        for: 1h
+        annotations:
+          summary: "Buckets whose former home has not returned since their failover: {{ $value }}. Run 'quorate site buckets'."
+      - alert: QuorateBucketCopyDiffers
+        expr: quorate_site_placement_problems{problem="differs"} > 0
+        for: 30m
+        annotations:
+          summary: "Buckets with a copy that differs from the home: {{ $value }}. Run 'quorate site verify'."
+      - alert: QuorateSiteWriteConflicts
+        expr: quorate_site_placement_problems{problem="conflicts"} > 0
+        for: 5m
+        annotations:
+          summary: "Writes were set aside after a failover. Run 'quorate site conflicts'."
       - alert: QuorateSiteUnreachable
         expr: quorate_site_reachable == 0
         for: 2m

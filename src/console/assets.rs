@@ -74,6 +74,7 @@ const ASSETS: &[Asset] = assets![
     "overview.js",
     "pdf.html",
     "pdf.js",
+    "placements.js",
     "plots.js",
     "policies.js",
     "preview.js",

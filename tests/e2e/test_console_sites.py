@@ -3,6 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
+from site_pair import SitePair
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 
 pytestmark = pytest.mark.lengthy
@@ -26,3 +27,19 @@ def test_an_operator_adds_and_promotes_a_site_and_sees_it_fail(request, new_clus
     expect(tab.row("Sites", "west")).to_contain_text("principal")
     west.kill()
     expect(tab.row("Sites", "west")).to_contain_text("unreachable", timeout=30_000)
+
+
+def test_an_operator_adds_a_copy_and_switches_to_it(request, new_cluster):
+    sites = SitePair(new_cluster(1), new_cluster(1))
+    bucket = sites.new_bucket()
+    tab = request.getfixturevalue("new_tab")(sites.east.admin_url).as_operator(sites.east.cluster.token)
+
+    tab.go("#/sites")
+    tab.press("Copies")
+    tab.type("Sites with a copy", "west")
+    tab.confirm("Save")
+    expect(tab.row("Buckets", bucket)).to_contain_text("west ready", timeout=60_000)
+    tab.press("Change home")
+    tab.confirm("Change home")
+    expect(tab.row("Buckets", bucket)).to_contain_text("east ready", timeout=60_000)
+    sites.close()

@@ -5,6 +5,7 @@ import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, count, span } from './format.js';
+import { conflictsCard, placementsCard } from './placements.js';
 import { actions, badge, button, card, empty, heading, note, table } from './widgets.js';
 
 /** The age in seconds up to which a registry counts as in sync, because nodes compare at intervals. */
@@ -99,7 +100,8 @@ export async function show(page) {
   const refresh = await page.every(3000, async () => {
     const report = await admin('GET', 'sites');
     isFirst = !report.sites.length;
+    const [placements, { conflicts }] = isFirst ? [[], { conflicts: [] }] : await Promise.all([admin('GET', 'placements'), admin('GET', 'conflicts')]);
     update(content, isFirst ? empty('This cluster has no sites', note('Sites are clusters that share buckets, identities and settings.')) : sitesCard(report, does),
-      problemsCard(report, does));
+      problemsCard(report, does), placementsCard(placements, report.sites.map((it) => it.name), does), conflictsCard(conflicts));
   });
 }
