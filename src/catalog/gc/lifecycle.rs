@@ -42,11 +42,10 @@ use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
 use crate::catalog::write_context::WriteContext;
 use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
 use crate::registry::BucketRecord;
-use crate::registry::settings::ChangeSource;
-use crate::registry::settings::SiteAccess;
 use crate::registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
+use crate::registry::settings::{ChangeSource, Purpose, SiteAccess};
 use crate::replication::{Level, Outcome};
 use crate::ring::ShardSegment;
 use crate::types::{BucketId, Key};

@@ -167,7 +167,7 @@ impl Placements {
 
     async fn apply_failover(&self, plan: FailoverReport) -> Result<FailoverReport, PlacementError> {
         if plan.new_principal.is_some() {
-            Box::pin(self.sites.take_over()).await?;
+            Box::pin(self.sites.force_promote(&self.local()?)).await?;
         }
         for batch in plan.buckets.chunks(CONCURRENT_BUCKETS) {
             let changes: Vec<_> =

@@ -151,8 +151,9 @@ impl Placements {
             }
         };
         for change in &changes {
-            let delivered =
-                self.deliver(DeliveryRequest { bucket, subscription, key, change }).await;
+            let delivered = self
+                .deliver(DeliveryRequest { bucket, subscription, key, change, version_row: None })
+                .await;
             if let Err(DeliveryError::Retry(error)) = delivered {
                 tracing::debug!(site, error, "failed to send the pending changes of a key");
                 return Err(PlacementError::unavailable(format!(
