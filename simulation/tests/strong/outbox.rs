@@ -80,7 +80,9 @@ fn current_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
 }
 
 async fn put(harness: &TestCluster, via: u8, name: &str, size: usize) {
-    Box::pin(harness.put(via, name, &"x".repeat(size), WriteCondition::Always)).await.unwrap();
+    let current =
+        TestCluster { cluster: Arc::clone(&harness.cluster), bucket: current_bucket(harness) };
+    Box::pin(current.put(via, name, &"x".repeat(size), WriteCondition::Always)).await.unwrap();
 }
 
 async fn delete(harness: &TestCluster, name: &str) {
@@ -98,7 +100,7 @@ fn rows_in(harness: &TestCluster, family: Family) -> usize {
 fn gateway_with_an_outdated_bucket_record_causes_an_event() {
     with_cluster(80, Level::Strong, |harness| async move {
         let target = Target::subscribe(&harness).await;
-        put(&harness, 2, "k", 3).await;
+        Box::pin(harness.put(2, "k", "xxx", WriteCondition::Always)).await.unwrap();
         delete(&harness, "missing").await;
         harness.sleep(5).await;
 
