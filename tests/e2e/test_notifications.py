@@ -9,6 +9,7 @@ import json
 import threading
 
 import pytest
+import urllib3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
@@ -20,7 +21,7 @@ from receivers import DELIVERY_SECONDS, Webhook, configure, object_of, rule, sub
 @pytest.fixture(scope="module")
 def cluster(new_module_cluster):
     """A cluster of this file's own, because a failing target changes the cluster's health."""
-    return new_module_cluster()
+    return new_module_cluster(s3_config='lifecycle_day = "1s"')
 
 
 @pytest.fixture(scope="module")
@@ -125,6 +126,16 @@ def test_versions_and_filters_in_the_aws_format(node, s3, hook):
     assert (record["s3"]["object"]["key"], record["s3"]["configurationId"]) == ("in/a+b.jpg", "photos")
 
 
+def test_a_form_and_a_lifecycle_rule_have_their_own_events(node, s3, hook):
+    bucket = subscribe(node, hook.url, events=["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:LifecycleExpiration:*"])
+    form = s3.generate_presigned_post(bucket, "k")
+    assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("k", b"1")}).status == 204
+    expiry = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [expiry]})
+
+    assert [it["event"] for it in hook.wait_for(2)] == ["s3:ObjectCreated:Post", "s3:LifecycleExpiration:Delete"]
+
+
 def test_a_configuration_round_trips_and_is_validated(cluster, node, s3, bucket, hook):
     arn, other = (target(node, "add", f"{bucket}-{n}", hook.url, "--allow", "t-*")["arn"] for n in range(2))
     closed = target(node, "add", f"{bucket}-closed", hook.url, "--allow", "another-bucket")["arn"]
@@ -179,6 +190,23 @@ def test_secrets_are_never_shown(cluster, node, hook, tmp_path):
     assert "with-token" not in node.cli("key", "list").stdout + node.cli("encryption", "list").stdout
     assert "already exists" in failure(node, "add", "with-token", hook.url)
     assert "does not exist" in failure(node, "test", "missing")
+
+
+@pytest.mark.lengthy
+def test_a_target_is_stored_encrypted_and_survives_a_secret_rotation(new_cluster, hook):
+    (node,) = new_cluster(1).nodes
+    target(node, "add", "kept", hook.url, "--auth-token", "hunter2")
+    assert not any(b"hunter2" in it.read_bytes() for it in (node.data_dir / "meta").rglob("*") if it.is_file())
+
+    for variables in ({"QUORATE_CLUSTER__PREVIOUS_SECRET": node.cluster.secret}, {}):
+        node.stop()
+        node.write_config(secret=node.cluster.secret[::-1])
+        node.variables = variables
+        node.start(wait="ready")
+        if variables:
+            node.cli("secret", "rewrap")
+
+    assert target(node, "test", "kept")["ok"] and hook.headers[0]["authorization"] == "Bearer hunter2"
 
 
 def test_untrusted_targets_wrong_keys_and_redirects_fail(cluster, node, bucket, hook, new_hook, tmp_path):
