@@ -245,28 +245,20 @@ impl KvStore<'_> {
         self,
         bucket: &BucketRecord,
     ) -> Result<(), (RegistryError, Option<String>)> {
-        let (mut result, mut has_retried) = (self.registry.delete_bucket(bucket).await, false);
-        while result == Err(RegistryError::BucketNotEmpty) && !has_retried {
-            // A rejected deletion starts a new epoch.
-            let Some(bucket) = self.registry.bucket_by_id(bucket.id) else { break };
-            let expired = super::expiry::EXPIRED_KEYS.get();
-            let scan = KvScan { max: 1, ..KvScan::default() };
-            let listing = KvListing { scan, ..KvListing::default() };
-            let page = Box::pin(self.list(&bucket, Level::Strict, listing)).await;
-            if page.is_ok_and(|page| !page.entries.is_empty()) {
-                let message = format!(
+        // The listing deletes the expired keys that it passes.
+        let scan = KvScan { max: 1, ..KvScan::default() };
+        let listing = KvListing { scan, ..KvListing::default() };
+        let page = Box::pin(self.list(bucket, Level::Strict, listing)).await;
+        let has_keys = page.is_ok_and(|page| !page.entries.is_empty());
+        self.registry.delete_bucket(bucket).await.map_err(|error| {
+            let message = (has_keys && error == RegistryError::BucketNotEmpty).then(|| {
+                format!(
                     "the bucket is not empty: it has key-value entries, which S3 tools do not list \
                      or delete; delete them with 'quorate kv delete {} --all --force'",
                     bucket.name
-                );
-                return Err((RegistryError::BucketNotEmpty, Some(message)));
-            }
-            // The listing has deleted any expired keys.
-            has_retried = true;
-            if super::expiry::EXPIRED_KEYS.get() != expired {
-                result = self.registry.delete_bucket(&bucket).await;
-            }
-        }
-        result.map_err(|error| (error, None))
+                )
+            });
+            (error, message)
+        })
     }
 }
