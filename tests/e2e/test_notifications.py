@@ -335,7 +335,7 @@ def test_mc_event_with_a_webhook_from_minio_variables(cluster, hook, tmp_path):
     mc(f"mc event add store/by-mc {arn} --event ilm && mc event rm store/by-mc --force")
 
 
-def test_no_event_is_lost_or_invented_when_a_node_and_the_target_fail(cluster, node, hook):
+def test_no_event_is_lost_or_invented_when_a_node_and_the_target_fail(cluster, node, s3, hook):
     bucket, victim, stop = subscribe(node, hook.url), cluster.nodes[1], threading.Event()
     attempted, acknowledged = collections.defaultdict(list), collections.defaultdict(list)
 
@@ -379,4 +379,4 @@ def test_no_event_is_lost_or_invented_when_a_node_and_the_target_fail(cluster, n
         assert [it["sequencer"] for it in events] == sorted(it["sequencer"] for it in events)
         assert [it["eTag"] for it in events if it["eTag"] in acknowledged[key]] == acknowledged[key]
         if events:
-            assert node.s3().head_object(Bucket=bucket, Key=key)["ETag"].strip('"') == events[-1]["eTag"]
+            assert s3.head_object(Bucket=bucket, Key=key)["ETag"].strip('"') == events[-1]["eTag"]
