@@ -8,7 +8,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 SITES=$PWD/.local-sites
 BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/quorate}
 declare -A FIRST_PORT=([east]=9600 [west]=9700)
-NODES_MAX=10
 
 fail() { printf 'error: %s\n' "$*" >&2; exit 1; }
 
@@ -42,7 +41,7 @@ join() {
 
 start() {
     local site
-    [[ "${1:-1}" =~ ^[1-9][0-9]*$ ]] && ((${1:-1} <= NODES_MAX)) || fail "NODES must be 1 to $NODES_MAX for each site"
+    [[ "${1:-1}" =~ ^([1-9]|10)$ ]] || fail "NODES must be 1 to 10 for each site"
     for site in east west; do cluster "$site" start "$@" >/dev/null; done
     [[ -e "$SITES/joined" ]] || join
     at_site east site list

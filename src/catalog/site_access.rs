@@ -31,7 +31,8 @@ pub(super) fn check_client_write(bucket: &BucketRecord) -> Result<(), CatalogErr
     }
 }
 
-/// Rejects a new key-value entry in a bucket with copies, because a change of the home would lose it.
+/// Rejects a new key-value entry in a bucket with copies, because a change of the home would lose
+/// it.
 pub(super) fn check_value_write(bucket: &BucketRecord) -> Result<(), CatalogError> {
     if bucket.settings.has_site_copies() {
         let reason = "the bucket has copies at other sites, and key-value data is not replicated; \
@@ -89,9 +90,9 @@ impl Catalog {
         Ok(outbox.pending(subscription).map(Entry::change).collect())
     }
 
-    /// Deletes one page of the objects and versions of a bucket that this site no longer stores, and
-    /// returns whether the purge is complete. It ignores object locks, because another site has the
-    /// objects, and no subscriber learns about the deletions.
+    /// Deletes one page of the objects and versions of a bucket that this site no longer stores,
+    /// and returns whether the purge is complete. It ignores object locks, because another site has
+    /// the objects, and no subscriber learns about the deletions.
     ///
     /// # Errors
     /// Returns an error if this site still stores the bucket, or too few replicas respond.

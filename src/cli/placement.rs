@@ -50,13 +50,13 @@ pub(super) enum PlacementCommand {
     },
     /// Give the buckets of a failed site to their copies, which may lose recent writes
     ///
-    /// Without --force, the command only shows what may be lost, and exits with code 1. Send it to a
-    /// node of a site that works.
+    /// Without --force, the command only shows what may be lost, and exits with code 1. Send it to
+    /// a node of a site that works.
     Failover {
         /// Site that has failed
         site: String,
-        /// Site that becomes the home [default: the site that receives the command if it has a copy,
-        /// and otherwise another site with a copy]
+        /// Site that becomes the home [default: the site that receives the command if it has a
+        /// copy, and otherwise another site with a copy]
         #[arg(long, value_name = "SITE")]
         to: Option<String>,
         /// Fail over only this bucket; repeat the flag for several buckets [default: all]

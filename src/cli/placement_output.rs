@@ -1,5 +1,5 @@
-//! The text output of the commands on the sites of buckets. Object keys are escaped, because clients
-//! choose them.
+//! The text output of the commands on the sites of buckets. Object keys are escaped, because
+//! clients choose them.
 
 use std::net::IpAddr;
 
@@ -170,8 +170,8 @@ pub(super) fn failover(report: &FailoverReport) -> String {
              Next: point clients to the new home, and start site {site} again\n"
         ),
         false => format!(
-            "Nothing was changed. The writes at risk are missing until site {site} returns, and are \
-             lost if it does not.\nNext: repeat the command with --force\n"
+            "Nothing was changed. The writes at risk are missing until site {site} returns, and \
+             are lost if it does not.\nNext: repeat the command with --force\n"
         ),
     });
     lines.concat()

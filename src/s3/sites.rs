@@ -1,5 +1,5 @@
-//! The routing of S3 requests between sites. A request is classified by its request line and headers
-//! alone, and the site that serves it authenticates and authorizes it.
+//! The routing of S3 requests between sites. A request is classified by its request line and
+//! headers alone, and the site that serves it authenticates and authorizes it.
 
 use std::sync::Arc;
 

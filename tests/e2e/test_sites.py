@@ -213,7 +213,8 @@ def test_active_sites_converge_after_a_partition(sites):
 @pytest.mark.parametrize("ending", ["cancel", "resume", "timeout"])
 def test_interrupted_switch_does_not_leave_the_bucket_frozen(sites, ending):
     bucket, east = sites.new_bucket("--copies", "west"), sites.east.s3()
-    environment = clean_environment(QUORATE_ADMIN_URL=sites.west.admin_url, QUORATE_ADMIN_TOKEN=sites.west.cluster.token)
+    token = sites.west.cluster.token
+    environment = clean_environment(QUORATE_ADMIN_URL=sites.west.admin_url, QUORATE_ADMIN_TOKEN=token)
     timeout = "10s" if ending == "timeout" else "10m"
     # The delay keeps the switch in its frozen phase for long enough to kill the node that runs it.
     for link in sites.links:
@@ -263,6 +264,7 @@ def test_failover_reports_the_risk_and_failback_recovers_the_late_writes(sites):
     assert served_by(east.put_object(Bucket=bucket, Key="after", Body=b"after")) == "west"
     eventually(lambda: copy_states(sites.west, bucket) == ["ready"], "the former home has rejoined")
     assert (read(west, bucket, "late"), read(west, bucket, "both")) == (b"late", b"west")
+    eventually(lambda: "SITE_WRITE_CONFLICTS" in findings(sites.west), "the conflict is reported")
     (conflict,) = report(sites.west, "site", "conflicts")["conflicts"]
     assert (conflict["site"], conflict["bucket"], conflict["key"], conflict["kind"]) == ("east", bucket, "both", "put")
     sites.west.cli("key", "grant", sites.east.cluster.key[0], conflict["saved_bucket"], "--read")

@@ -190,7 +190,8 @@ impl Placement {
         }
         self.replace_home(to);
         self.failed.remove(to);
-        // Active sites merge concurrent writes anyway, so the failed site needs no special handling.
+        // Active sites merge concurrent writes anyway, so the failed site needs no special
+        // handling.
         if self.mode == PlacementMode::Follow {
             self.failed.insert(from.to_owned(), at);
         }

@@ -1,8 +1,8 @@
 //! The worker that completes changes of placements: it declares new copies complete, lets a failed
 //! home rejoin, deletes removed copies, ends expired freezes, and compares copies once a day.
 //!
-//! The first live member of each site does this work. Every step may be repeated, and another member
-//! starts again from the stored placement.
+//! The first live member of each site does this work. Every step may be repeated, and another
+//! member starts again from the stored placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

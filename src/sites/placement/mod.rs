@@ -10,12 +10,12 @@
 //!    conflicts with the new home can still be set aside.
 //!
 //! # Failure cases
-//! - *The node that runs a switch fails.* The freeze has a deadline, at which any site ends it. Until
-//!   then, repeating the command resumes the switch.
+//! - *The node that runs a switch fails.* The freeze has a deadline, at which any site ends it.
+//!   Until then, repeating the command resumes the switch.
 //! - *A failed home returns.* Each of its nodes holds requests for buckets with copies until it has
 //!   tried to reach the other sites, and then until it knows the terms that they reported.
-//! - *A failed home is only cut off.* It keeps accepting writes. They are delivered or set aside when
-//!   it learns the new term.
+//! - *A failed home is only cut off.* It keeps accepting writes. They are delivered or set aside
+//!   when it learns the new term.
 
 mod conflicts;
 mod failover;

@@ -254,8 +254,8 @@ impl Placements {
         problems
     }
 
-    /// Returns the placement of a new bucket, or `None` if the cluster is not a site. `requested` is
-    /// the site that the client named.
+    /// Returns the placement of a new bucket, or `None` if the cluster is not a site. `requested`
+    /// is the site that the client named.
     #[must_use]
     pub fn initial_placement(&self, requested: Option<&str>) -> Option<Box<Placement>> {
         let local = self.sites.local()?;

@@ -1,9 +1,9 @@
 //! The proxy that forwards a client's request to another site, and the receiving end.
 //!
 //! The request travels to a fixed path, with its target and its hop-by-hop headers in an envelope
-//! that the site signature covers. The receiver restores the request exactly, and then authenticates
-//! and authorizes the client itself. The fixed path keeps a client from using the proxy to obtain a
-//! site signature for any other request.
+//! that the site signature covers. The receiver restores the request exactly, and then
+//! authenticates and authorizes the client itself. The fixed path keeps a client from using the
+//! proxy to obtain a site signature for any other request.
 
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};

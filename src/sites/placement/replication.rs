@@ -28,7 +28,8 @@ use super::{POLL_INTERVAL, PlacementError, Placements};
 
 /// The path to which sites send the requests of exact replication.
 pub(super) const REPLICA_PATH: &str = "/.quorate/data/replica";
-/// The header with the bucket's name, its creation time, the sender's term, and the request's token.
+/// The header with the bucket's name, its creation time, the sender's term, and the request's
+/// token.
 const REPLICA_HEADER: &str = "x-quorate-site-replica";
 /// The content type of the responses that belong to the protocol. Other responses are rejections.
 const RESPONSE_TYPE: &str = "application/x-quorate-replica";

@@ -35,10 +35,11 @@ pub struct CopyStatus {
     pub state: CopyState,
     /// The changes that the home has not delivered yet; `null` if the home has sent no report.
     pub pending: Option<u64>,
-    /// The changes that this copy has not delivered to the home yet; `null` if it has sent no report.
+    /// The changes that this copy has not delivered to the home yet; `null` if it has sent no
+    /// report.
     pub pending_to_home: Option<u64>,
-    /// The age of the oldest undelivered change in either direction, in milliseconds, as of the last
-    /// reports; `null` if the home has sent no report.
+    /// The age of the oldest undelivered change in either direction, in milliseconds, as of the
+    /// last reports; `null` if the home has sent no report.
     pub lag_ms: Option<u64>,
     /// The error of the latest delivery, if it failed.
     pub error: Option<String>,

@@ -42,8 +42,8 @@ pub enum SwitchKind {
 pub struct SwitchRequest {
     /// The site that is to become the home.
     pub to: String,
-    /// The limit on the wait for the backlog, and separately on the pause of writes, in seconds. The
-    /// default is 60, and the maximum is 3,600.
+    /// The limit on the wait for the backlog, and separately on the pause of writes, in seconds.
+    /// The default is 60, and the maximum is 3,600.
     pub timeout_seconds: Option<u64>,
     /// Whether open multipart uploads are aborted instead of awaited.
     #[serde(default)]
@@ -304,7 +304,8 @@ impl Switch {
     async fn abort_uploads(&self, site: &str) -> Result<(), PlacementError> {
         if !self.request.abort_uploads {
             return Err(self.refusal(
-                "a multipart upload has just started; run the command again, or add --abort-uploads",
+                "a multipart upload has just started; run the command again, or add \
+                 --abort-uploads",
             ));
         }
         self.placements.abort_uploads(site, &self.name).await.map(drop)
