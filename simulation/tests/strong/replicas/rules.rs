@@ -4,13 +4,15 @@ use std::sync::atomic::Ordering;
 
 use quorate::catalog::{ListUploads, NewEncryption, NewObject, VersionId};
 use quorate::registry::Versioning;
-use quorate::registry::settings::Placement;
+use quorate::registry::settings::{Placement, SubscriptionRules};
 use quorate::store::Family;
 use quorate_simulation::coverage::ArmedCrash;
 
 use crate::harness::{id, key};
 
-use super::sites::{CHUNK_BYTES, Link, PURGE_SECONDS, Sites, padded, texts, with_sites};
+use super::sites::{
+    CHUNK_BYTES, Link, PURGE_SECONDS, Sites, padded, texts, with_buckets, with_sites,
+};
 
 /// The number of seconds after which an orphaned extent has been freed.
 const COLLECTION_SECONDS: u64 = 260;
@@ -163,9 +165,10 @@ fn versions_of_two_sites_form_a_union() {
 
 #[test]
 fn replaced_null_version_does_not_return() {
-    with_sites(9, 2, |sites| async move {
+    with_buckets(9, 2, |sites| async move {
         sites.set_versioning(&[0, 1], Versioning::Enabled).await;
         sites.set_versioning(&[0, 1], Versioning::Suspended).await;
+        sites.subscribe(0, vec![1], SubscriptionRules::Site).await;
         put_and_hold(&sites, "replaced").await;
         sites.at(0).put("k", "deleted").await.unwrap();
         sites.at(0).delete("k", Some(VersionId::Null)).await.unwrap();
