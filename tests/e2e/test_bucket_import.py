@@ -82,7 +82,9 @@ class Migration:
     def listing(self, operation="list_objects_v2", size=1000, **query):
         """Returns the keys and common prefixes of all pages."""
         found = []
-        for page in self.new.get_paginator(operation).paginate(Bucket=self.name, PaginationConfig={"PageSize": size}, **query):
+        for page in self.new.get_paginator(operation).paginate(
+            Bucket=self.name, PaginationConfig={"PageSize": size}, **query
+        ):
             names = [it["Key"] for it in page.get("Contents", []) + page.get("Versions", [])]
             names += [it["Prefix"] for it in page.get("CommonPrefixes", [])]
             assert len(names) <= size
@@ -447,7 +449,8 @@ def test_minio_is_migrated_under_a_live_client_and_follows_by_replication(cluste
     remotes = {"old": (minio.endpoint, minio.key), "new": (m.node.endpoint, cluster.key)}
     (tmp_path / "rclone.conf").write_text(
         "".join(
-            f"[{name}]\ntype = s3\nprovider = Minio\nendpoint = {url}\naccess_key_id = {key[0]}\nsecret_access_key = {key[1]}\n"
+            f"[{name}]\ntype = s3\nprovider = Minio\nendpoint = {url}\n"
+            f"access_key_id = {key[0]}\nsecret_access_key = {key[1]}\n"
             for name, (url, key) in remotes.items()
         )
     )

@@ -66,7 +66,8 @@ class Listener(contextlib.AbstractContextManager):
                 for line in lines:
                     self.lines.put(json.loads(line))
             self.lines.put("ended")
-        except (OSError, http.client.HTTPException, ValueError, AttributeError):  # The test may close the response.
+        except (OSError, http.client.HTTPException, ValueError, AttributeError):
+            # The test may also have closed the response.
             self.lines.put("aborted")
 
     def line(self):
@@ -77,7 +78,9 @@ class Listener(contextlib.AbstractContextManager):
 
     def events(self, count):
         """Returns the names and keys of the next events."""
-        return [(record["eventName"], record["s3"]["object"]["key"]) for record in (self.record() for _ in range(count))]
+        return [
+            (record["eventName"], record["s3"]["object"]["key"]) for record in (self.record() for _ in range(count))
+        ]
 
     def __exit__(self, *_):
         with contextlib.suppress(OSError):
@@ -89,7 +92,9 @@ class Listener(contextlib.AbstractContextManager):
 def test_every_operation_through_another_node_is_reported_in_order(cluster, level):
     bucket, s3 = new_bucket(cluster, level), cluster.nodes[1].s3(user_agent_extra="watched/1")
     with Listener(cluster.nodes[0], bucket, [CREATED, REMOVED, ACCESSED]) as listener:
-        put = s3.put_object(Bucket=bucket, Key="a b/é+", Body=b"12345", ContentType="text/x", Metadata={"colour": "red"})
+        put = s3.put_object(
+            Bucket=bucket, Key="a b/é+", Body=b"12345", ContentType="text/x", Metadata={"colour": "red"}
+        )
         s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/a b/é+")
         s3.get_object(Bucket=bucket, Key="copy")["Body"].read()
         s3.head_object(Bucket=bucket, Key="copy")
@@ -146,7 +151,11 @@ def test_a_listener_without_a_bucket_sees_only_its_own_account(cluster):
         own.s3.put_object(Bucket=bucket, Key="k", Body=b"")
         own.s3.delete_object(Bucket=bucket, Key="k")
         own.s3.delete_bucket(Bucket=bucket)
-        assert listener.events(3) == [("s3:BucketCreated:*", ""), ("s3:ObjectCreated:Put", "k"), ("s3:BucketRemoved:*", "")]
+        assert listener.events(3) == [
+            ("s3:BucketCreated:*", ""),
+            ("s3:ObjectCreated:Put", "k"),
+            ("s3:BucketRemoved:*", ""),
+        ]
 
 
 def test_rights_are_required_and_checked_again(cluster):
@@ -154,7 +163,9 @@ def test_rights_are_required_and_checked_again(cluster):
     bucket, hidden = account.bucket(), account.bucket()
     reader = account.user("reader", allow(["s3:GetObject", "s3:ListBucket"]))
     watcher = account.user("watcher", allow("s3:ListenBucketNotification", f"arn:aws:s3:::{bucket}"))
-    wide = account.user("wide", allow("s3:ListenNotification"), deny("s3:ListenBucketNotification", f"arn:aws:s3:::{hidden}"))
+    wide = account.user(
+        "wide", allow("s3:ListenNotification"), deny("s3:ListenBucketNotification", f"arn:aws:s3:::{hidden}")
+    )
     for path, key in [(bucket, reader), (bucket, cluster.key), (hidden, watcher), ("", watcher)]:
         assert send(node, "GET", listen_path(path, [CREATED]), key=key)[0] == 403
     assert send(node, "GET", listen_path("", [CREATED]), signed=False)[0] == 403
@@ -209,8 +220,13 @@ def test_a_listener_that_reads_nothing_is_disconnected(cluster):
 
 def test_minio_py_listens(cluster):
     bucket, s3 = new_bucket(cluster), cluster.nodes[1].s3()
-    client = Minio(f"127.0.0.1:{cluster.nodes[0].s3_port}", access_key=cluster.key[0], secret_key=cluster.key[1], secure=False)
-    with ThreadPoolExecutor(1) as pool, client.listen_bucket_notification(bucket_name=bucket, events=(CREATED,)) as events:
+    client = Minio(
+        f"127.0.0.1:{cluster.nodes[0].s3_port}", access_key=cluster.key[0], secret_key=cluster.key[1], secure=False
+    )
+    with (
+        ThreadPoolExecutor(1) as pool,
+        client.listen_bucket_notification(bucket_name=bucket, events=(CREATED,)) as events,
+    ):
         first = pool.submit(next, events)
         until(first.done, PATIENCE, lambda: "no event", lambda: s3.put_object(Bucket=bucket, Key="k", Body=b""))
         assert first.result()["Records"][0]["s3"]["object"]["key"] == "k"
