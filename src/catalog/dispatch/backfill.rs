@@ -31,10 +31,10 @@ impl Catalog {
             Box::pin(self.move_to_overflow(bucket, key)).await?;
             let (versions, times) = (versions.to_vec(), (context.now(), context.clock.wall()));
             let edit = move |outbox: &mut Outbox| {
+                if versions.contains(&None) {
+                    outbox.coalesce(subscription);
+                }
                 for version in &versions {
-                    if version.is_none() {
-                        outbox.coalesce(subscription);
-                    }
                     let summary = ChangeSummary::bare(EventKind::Existing, *version);
                     outbox.push(times, vec![subscription], summary);
                 }

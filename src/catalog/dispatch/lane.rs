@@ -61,7 +61,7 @@ struct Job {
     expected: u64,
     attempts: u8,
     /// The index entry from which a sweep took the row.
-    indexed: Option<IndexEntry>,
+    indexed: Option<Box<IndexEntry>>,
 }
 
 impl Job {
@@ -203,7 +203,7 @@ impl Lane {
         for entry in entries {
             if is_overdue(entry.oldest, now) && responsibility.is_mine(&entry.row) {
                 let row = entry.row.clone();
-                self.swept.push_back(Job { indexed: Some(entry), ..Job::of(row) });
+                self.swept.push_back(Job { indexed: Some(Box::new(entry)), ..Job::of(row) });
             }
         }
     }

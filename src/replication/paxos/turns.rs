@@ -171,7 +171,7 @@ impl Coordinator {
     /// Sends a request without waiting for its response.
     fn notify_turn(&self, node: NodeId, request: TurnRequest) {
         let coordinator = self.clone();
-        let send = async move { drop(coordinator.call_turn(node, request).await) };
+        let send = async move { coordinator.call_turn(node, request).map(|_reply| ()).await };
         self.context.tasks.spawn("turn notice", send.boxed()).detach();
     }
 
