@@ -112,6 +112,23 @@ pub struct NodeEnvironment {
     pub meta: Arc<dyn MetaStore>,
 }
 
+impl NodeEnvironment {
+    fn for_membership(
+        &self,
+        transport: Arc<dyn Transport>,
+        gossip: Arc<dyn Gossip>,
+    ) -> MembershipEnvironment {
+        MembershipEnvironment {
+            clock: Arc::clone(&self.clock),
+            entropy: Arc::clone(&self.entropy),
+            tasks: Arc::clone(&self.tasks),
+            transport,
+            gossip,
+            disk: Arc::clone(&self.disk),
+        }
+    }
+}
+
 /// An error that prevented a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -285,19 +302,8 @@ impl Node {
         let hints = Hints::new(coordinator.clone(), Arc::new(blobs.clone()));
         let factors = replication_factor_range(registry.clone());
         let repair = Repair::open(coordinator.clone(), hints.clone(), settings.repair, factors)?;
-        let membership = Membership::new(
-            MembershipEnvironment {
-                clock: Arc::clone(&environment.clock),
-                entropy: Arc::clone(&environment.entropy),
-                tasks: Arc::clone(&environment.tasks),
-                transport: Arc::clone(&transport),
-                gossip,
-                disk: Arc::clone(&environment.disk),
-            },
-            identity,
-            holder,
-            membership_state,
-        );
+        let for_membership = environment.for_membership(Arc::clone(&transport), gossip);
+        let membership = Membership::new(for_membership, identity, holder, membership_state);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));

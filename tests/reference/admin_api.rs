@@ -78,7 +78,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 13] = [
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 12] {
+fn operations() -> [(&'static str, Vec<Operation>); 13] {
     [
         ("cluster", cluster_operations()),
         ("export", sites::export_operations()),

@@ -209,6 +209,7 @@ pub(crate) enum Requirement {
 
 /// Returns the authorization that `operation` requires. The match is exhaustive, so a new operation
 /// does not compile until it is listed here.
+#[expect(clippy::too_many_lines, reason = "the function is a table with one arm per operation")]
 pub(crate) fn requirement(operation: &Operation) -> Requirement {
     Requirement::Permission(match operation {
         Operation::ListBuckets(_) => return Requirement::Nothing,
