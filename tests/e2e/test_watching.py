@@ -218,6 +218,7 @@ def test_a_listener_that_reads_nothing_is_disconnected(cluster):
             response.read()
 
 
+@pytest.mark.lengthy
 def test_minio_py_listens(cluster):
     bucket, s3 = new_bucket(cluster), cluster.nodes[1].s3()
     client = Minio(
@@ -277,6 +278,7 @@ def test_mc_mirror_follows_a_bucket(cluster, tmp_path):
     assert stored(s3, copy) == {"dir/new": b"new"}
 
 
+@pytest.mark.lengthy
 def test_a_restarted_gateway_reports_again_and_a_shutdown_ends_the_stream(cluster):
     bucket, (serving, gateway, _) = new_bucket(cluster), cluster.nodes
     with Listener(serving, bucket, [REMOVED]) as listener:
