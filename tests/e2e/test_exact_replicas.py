@@ -12,7 +12,18 @@ import pytest
 from cluster import until
 from iam_accounts import Account, allow, policy
 from refusals import refused, send
-from replicas import ENABLED, MIB, PATIENCE_SECONDS, add_target, await_state, catch_up, new_bucket, replicate, rule, verify
+from replicas import (
+    ENABLED,
+    MIB,
+    PATIENCE_SECONDS,
+    add_target,
+    await_state,
+    catch_up,
+    new_bucket,
+    replicate,
+    rule,
+    verify,
+)
 
 QUICK_COLLECTION = """
 [store]
@@ -46,7 +57,9 @@ def pair(new_module_cluster):
         bucket, copy = new_bucket(s3, versioned, **options), new_bucket(remote_s3, versioned, **options)
         arn = add_target(node, remote.endpoint, copy, destination.key)
         replicate(s3, bucket, rule(arn))
-        return SimpleNamespace(node=node, s3=s3, bucket=bucket, remote_node=remote, remote=remote_s3, copy=copy, arn=arn)
+        return SimpleNamespace(
+            node=node, s3=s3, bucket=bucket, remote_node=remote, remote=remote_s3, copy=copy, arn=arn
+        )
 
     return create
 
@@ -57,7 +70,9 @@ def put_parts(it, key, sizes, **options):
     where |= {name: value for name, value in options.items() if name in SSE_C}
     parts = []
     for number, size in enumerate(sizes, 1):
-        part = it.s3.upload_part(**where, PartNumber=2 * number, Body=secrets.token_bytes(size), ChecksumAlgorithm="SHA256")
+        part = it.s3.upload_part(
+            **where, PartNumber=2 * number, Body=secrets.token_bytes(size), ChecksumAlgorithm="SHA256"
+        )
         parts.append({"PartNumber": 2 * number, "ETag": part["ETag"], "ChecksumSHA256": part["ChecksumSHA256"]})
     it.s3.complete_multipart_upload(**where, MultipartUpload={"Parts": parts})
 
@@ -73,7 +88,8 @@ def contents(s3, bucket):
         got["Body"] = hashlib.sha256(got["Body"].read()).hexdigest()
         attributes = s3.get_object_attributes(**where, **secret, ObjectAttributes=["ObjectParts", "Checksum"])
         tags = s3.get_object_tagging(**where)["TagSet"]
-        found.append({**version, **got, **attributes, "Tags": tags, "Owner": None, "ResponseMetadata": None, "ReplicationStatus": None})
+        ignored = dict.fromkeys(["Owner", "ResponseMetadata", "ReplicationStatus"])
+        found.append({**version, **got, **attributes, "Tags": tags, **ignored})
     return found
 
 
@@ -111,7 +127,11 @@ def test_every_kind_of_version_is_exact_before_and_after_garbage_collection(pair
     later["UploadId"] = it.remote.create_multipart_upload(**later)["UploadId"]
     it.remote.upload_part(**later, PartNumber=1, Body=b"garbage")
     it.remote.abort_multipart_upload(**later)
-    until(lambda: it.remote_node.metric("quorate_extents_freed_total") > freed, PATIENCE_SECONDS, lambda: "nothing was freed")
+    until(
+        lambda: it.remote_node.metric("quorate_extents_freed_total") > freed,
+        PATIENCE_SECONDS,
+        lambda: "nothing was freed",
+    )
     assert contents(it.remote, it.copy) == expected
 
 
@@ -133,7 +153,9 @@ def test_locks_are_replicated_and_protect_the_replica(pair):
     it = pair(versioned=True, ObjectLockEnabledForBucket=True)
     end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
     where = {"Bucket": it.bucket, "Key": "k"}
-    version = it.s3.put_object(**where, Body=b"x", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=end)["VersionId"]
+    version = it.s3.put_object(**where, Body=b"x", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=end)[
+        "VersionId"
+    ]
     it.s3.put_object_legal_hold(**where, LegalHold={"Status": "ON"})
 
     (expected,) = assert_exact(it)

@@ -84,8 +84,10 @@ impl ReplicaSender {
     }
 }
 
-fn require(holds: bool, problem: &'static str) -> Result<(), ReplicaError> {
-    holds.then_some(()).ok_or(ReplicaError::Invalid(problem))
+/// Rejects a change with the problem of the first condition that does not hold.
+fn require(conditions: &[(bool, &'static str)]) -> Result<(), ReplicaError> {
+    let violated = conditions.iter().find(|(holds, _)| !holds);
+    violated.map_or(Ok(()), |&(_, problem)| Err(ReplicaError::Invalid(problem)))
 }
 
 /// Validates a change, and removes the fields that its sender must not set.
@@ -102,9 +104,11 @@ pub(super) fn admit(
         ));
     }
     let is_first = change.name == VersionName::FIRST;
-    require(change.is_null || !is_first, "its version ID is reserved")?;
-    require(change.is_versioned || is_first, "an unversioned object has a version ID")?;
-    require(!is_first || change.state != SourceState::Marker, "a marker has no version ID")?;
+    require(&[
+        (change.is_null || !is_first, "its version ID is reserved"),
+        (change.is_versioned || is_first, "an unversioned object has a version ID"),
+        (!is_first || change.state != SourceState::Marker, "a marker has no version ID"),
+    ])?;
     let order = HybridTime(change.name.not_before());
     let times = [order, change.written, change.stamps.data.time, change.stamps.metadata.time];
     let lead = |time: HybridTime| Duration::from_millis(time.millis().saturating_sub(now.0));
@@ -151,27 +155,19 @@ fn check_bucket(object: &SourceObject, bucket: &BucketRecord) -> Result<(), Repl
     let rule = bucket.settings.encryption.as_ref();
     let is_blocked = matches!(object.encryption, SourceEncryption::Customer(_))
         && rule.is_some_and(DefaultEncryption::blocks_customer_keys);
-    require(!is_blocked, "the destination bucket blocks customer-provided keys (SSE-C)")
+    require(&[(!is_blocked, "the destination bucket blocks customer-provided keys (SSE-C)")])
 }
 
 /// Checks that a PUT or a multipart upload could have created `object`.
 fn validate(object: &SourceObject) -> Result<(), ReplicaError> {
-    require(object.size <= OBJECT_BYTES_MAX, "it is too large")?;
-    require(is_token(&object.etag), "its ETag is malformed")?;
     let header_bytes = object.headers.iter().map(|(name, value)| name.len() + value.len());
-    require(header_bytes.sum::<usize>() <= HEADER_BYTES_MAX, "its headers are too large")?;
-    require(object.headers.iter().all(is_stored_header), "it has a header that is not stored")?;
     let tags = object.settings.tags.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-    require(Tags::new(tags, TAGS_MAX).is_ok(), "its tags are not allowed")?;
-    require(object.lock.retention.is_none_or(|it| it.until <= DATE_MAX), "its lock never ends")?;
     let parts = &object.parts;
     let has_checksums = are_checksums(object.checksums.iter())
         && parts.iter().all(|part| are_checksums(part.checksums()));
-    require(has_checksums, "a checksum is malformed")?;
     let is_layout = parts.len() <= PARTS_MAX
         && parts.windows(2).all(|pair| pair[0].number < pair[1].number)
         && (parts.is_empty() || sum(parts.iter().map(|part| part.size)) == object.size);
-    require(is_layout, "its parts do not add up to the object")?;
     let is_encryption = match &object.encryption {
         SourceEncryption::Plain | SourceEncryption::Cluster => true,
         SourceEncryption::Named(_, attributes) => {
@@ -189,7 +185,17 @@ fn validate(object: &SourceObject) -> Result<(), ReplicaError> {
                 && sum(sizes.into_iter()) == object.size
         }
     };
-    require(is_encryption, "its encryption metadata is malformed")
+    require(&[
+        (object.size <= OBJECT_BYTES_MAX, "it is too large"),
+        (is_token(&object.etag), "its ETag is malformed"),
+        (header_bytes.sum::<usize>() <= HEADER_BYTES_MAX, "its headers are too large"),
+        (object.headers.iter().all(is_stored_header), "it has a header that is not stored"),
+        (Tags::new(tags, TAGS_MAX).is_ok(), "its tags are not allowed"),
+        (object.lock.retention.is_none_or(|it| it.until <= DATE_MAX), "its lock never ends"),
+        (has_checksums, "a checksum is malformed"),
+        (is_layout, "its parts do not add up to the object"),
+        (is_encryption, "its encryption metadata is malformed"),
+    ])
 }
 
 fn sum(sizes: impl Iterator<Item = u64>) -> u64 {
