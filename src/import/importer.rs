@@ -46,6 +46,8 @@ pub(super) enum CopyOutcome {
     Absent,
 }
 
+/// The bucket, the import and the key of a copy.
+type CopyId = (BucketId, Option<SubscriptionId>, Key);
 type CopyResult = Result<CopyOutcome, ImportError>;
 type SharedCopy = Shared<BoxFuture<'static, CopyResult>>;
 
@@ -54,7 +56,7 @@ pub struct Importer {
     pub(super) catalog: Catalog,
     connector: Arc<dyn Connector>,
     pub(super) this: Weak<Self>,
-    copies: Mutex<BTreeMap<(BucketId, Option<SubscriptionId>, Key), SharedCopy>>,
+    copies: Mutex<BTreeMap<CopyId, SharedCopy>>,
 }
 
 impl Importer {

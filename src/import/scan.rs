@@ -31,6 +31,10 @@ const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_COPIES: usize = 16;
 /// Number of keys that a pass lists at once.
 const PAGE_KEYS: usize = 500;
+/// Number of objects, and their size in bytes, at which a batch of copies ends before its page does.
+/// The position and the counts advance only between batches.
+const BATCH_OBJECTS: usize = 128;
+const BATCH_BYTES: u64 = 1 << 30;
 /// Minimum interval at which a scan stores its position.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after the origin or the bucket could not be listed.
@@ -191,23 +195,31 @@ impl Scan {
         if self.progress.error.take().is_some() {
             self.checkpoint().await?;
         }
-        let mut missing = Vec::new();
+        let (mut missing, mut missing_bytes, mut next) = (Vec::new(), 0_u64, page.next);
         for (key, object, state) in page.objects {
             let pass = &mut self.progress.current;
             (pass.objects, pass.bytes) = (pass.objects + 1, pass.bytes.saturating_add(object.size));
             match state {
                 ImportState::Settled => {}
-                ImportState::Missing => missing.push((key, object.size)),
+                ImportState::Missing => {
+                    missing_bytes = missing_bytes.saturating_add(object.size);
+                    missing.push((key.clone(), object.size));
+                }
                 ImportState::NewerInOrigin => {
                     pass.newer_in_origin += 1;
                     pass.describe(&key, "the origin has a newer object than the bucket");
                 }
             }
+            let is_large = missing.len() >= CONCURRENT_COPIES && missing_bytes >= BATCH_BYTES;
+            if is_large || missing.len() >= BATCH_OBJECTS {
+                next = Some(key);
+                break;
+            }
         }
         for (key, size, result) in self.copy_all(bucket, missing).await {
             self.count(&key, size, result);
         }
-        let Some(next) = page.next else { return self.end_pass().await };
+        let Some(next) = next else { return self.end_pass().await };
         self.progress.after = String::from_utf8_lossy(&next).into_owned();
         if self.importer.clock().monotonic().since(self.last_checkpoint) >= CHECKPOINT_INTERVAL {
             self.checkpoint().await?;

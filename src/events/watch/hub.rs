@@ -33,6 +33,9 @@ const VALUE_QUEUE_BYTES: usize = 2048;
 /// Timeout for a peer's response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The cell that is set once a topic has been leased from all reachable members.
+type LeaseCell = Arc<OnceCell<()>>;
+
 /// Error from subscribing. The client may retry, preferably on another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
@@ -172,7 +175,7 @@ impl WatchHub {
         topics: Vec<Topic>,
         keys: KeySelector,
         queue_bytes: usize,
-    ) -> Result<(Watch, Vec<Arc<OnceCell<()>>>), WatchError> {
+    ) -> Result<(Watch, Vec<LeaseCell>), WatchError> {
         let mut subscribers = self.state.subscribers.lock();
         if subscribers.is_closed {
             return Err(WatchError::Closed);
