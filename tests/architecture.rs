@@ -46,7 +46,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("console", 10),
     ("node", 11),
     ("cli", 12),
-    ("main.rs", 11),
+    ("main.rs", 13),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -708,7 +708,7 @@ mod checker {
             "\nuse crate::store::Disk;\n",
             &["src/ring/a.rs:3: ring (layer 2) imports"],
         );
-        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 9)"]);
+        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 11)"]);
         check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 8)"]);
         check("net/a.rs", "use crate::{\n  codec, // crate::s3\n  blob,\n};", &["imports blob"]);
         check("cli/a.rs", "use quorate::node::Node;\nuse quorate::main;", &["main, which has no"]);
@@ -716,7 +716,7 @@ mod checker {
 
     #[test]
     fn modules_in_one_layer_may_not_import_each_other() {
-        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 8) imports kv (layer 8)"]);
+        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 10) imports kv (layer 10)"]);
         check(
             "ring/a.rs",
             "use crate::causality::Dot;",
