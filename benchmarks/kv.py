@@ -63,7 +63,8 @@ def etcd(binary: Path) -> Iterator[contenders.Running]:
                 f"--listen-peer-urls={peer}",
                 f"--initial-advertise-peer-urls={peer}",
             )
-        contenders.until("etcd is not healthy", lambda: all(contenders.status_of(f"{it}/health") == 200 for it in clients))
+        checks = [f"{client}/health" for client in clients]
+        contenders.until("etcd is not healthy", lambda: all(contenders.status_of(it) == 200 for it in checks))
         yield contenders.Running(contenders.output(binary, "--version").split()[2], clients, run.pids)
 
 

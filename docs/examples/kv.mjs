@@ -19,7 +19,7 @@ async function call(method, path, body, headers) {
  */
 async function update(key, change) {
   const response = await call('POST', `shop/${encodeURIComponent(key)}`, JSON.stringify(change));
-  return (await response?.json()).value;
+  return (await response?.json())?.value;
 }
 
 /**

@@ -364,7 +364,8 @@ def test_copied_commands_work_and_names_are_displayed_in_order(operator, cluster
     def paste(start):
         line = tab.page.locator(".command code").filter(has_text=start).text_content()
         script = f'quorate() {{ "{pathlib.Path(cluster.binary).resolve()}" "$@"; }}; {line}'
-        subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=clean_environment(**variables), check=True, timeout=90)
+        environment = clean_environment(**variables)
+        subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=environment, check=True, timeout=90)
 
     for key in ("file://x", "-rf", "a\u202efdp.exe"):
         s3.put_object(Bucket=bucket, Key=key, Body=key)
@@ -401,7 +402,8 @@ def test_disks_and_encryption_keys_are_managed(new_tab, new_cluster, tmp_path):
     node.stop()
     for disk in disks:
         disk.mkdir()
-    node.config.write_text(node.config.read_text().replace("[node]", f"[node]\ndisks = {json.dumps([*map(str, disks)])}"))
+    section = f"[node]\ndisks = {json.dumps([*map(str, disks)])}"
+    node.config.write_text(node.config.read_text().replace("[node]", section))
     node.start(wait="ready")
     tab = new_tab(node.admin_url).as_operator(cluster.token)
 
@@ -466,7 +468,8 @@ def test_an_outage_is_visible_to_operators_and_explained_to_users(new_tab, new_c
     for page in ("objects", "object", "values"):
         user.page.goto("about:blank")
         user.go(at(page, bucket="photos", key="k")).sees("The storage service is temporarily unavailable")
-        assert not re.search(r"127\.0\.0\.1|\bn[23]\b|status 503|quorate status", user.page.locator("main").inner_text())
+        shown = user.page.locator("main").inner_text()
+        assert not re.search(r"127\.0\.0\.1|\bn[23]\b|status 503|quorate status", shown)
     user.pictures("outage-user")
     reply = ask(node, "/console/s3/photos?list-type=2", user.session)
     assert reply.status == 503 and not re.search(rb"127\.0\.0\.1|\bn[23]\b", reply.data)

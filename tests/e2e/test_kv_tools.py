@@ -35,8 +35,8 @@ def new_bucket(api):
 
 @pytest.fixture
 def run(cluster):
-    key_id, secret = cluster.key
-    variables = {"QUORATE_KV_URL": cluster.nodes[0].kv_url, "AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": secret}
+    (key_id, secret), url = cluster.key, cluster.nodes[0].kv_url
+    variables = {"QUORATE_KV_URL": url, "AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": secret}
 
     def run(*command, stdin=b"", status=0):
         environment = clean_environment(**variables)
