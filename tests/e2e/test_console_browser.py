@@ -145,6 +145,7 @@ def test_a_bucket_is_transferred_to_another_account(cluster, s3, bucket):
     assert [it["Name"] for it in node.s3(heir).list_buckets()["Buckets"]] == [bucket]
 
 
+@pytest.mark.lengthy
 def test_a_bucket_is_created_with_its_options_and_changes_its_owner(operator, cluster, s3):
     tab, name = operator, f"t-{secrets.token_hex(6)}"
     heir = cluster.create_key(f"a-first-{name}")
@@ -271,6 +272,7 @@ def test_tags_retention_legal_hold_and_the_expiry_of_a_link_are_edited(owner, s3
     owner.sees(f"X-Amz-Expires={36 * 3600}&")
 
 
+@pytest.mark.lengthy
 def test_the_listing_keeps_its_place_and_its_controls(owner, cluster, s3, bucket):
     page = owner.page
     put_many(cluster, bucket, 104, lambda number: f"d/k{number:03}" if number else "d/other")
@@ -325,6 +327,7 @@ def test_a_chosen_folder_is_uploaded_and_the_tray_hides_no_row(owner, s3, bucket
     owner.pictures("tray")
 
 
+@pytest.mark.lengthy
 def test_pdf_files_and_videos_are_previewed_without_an_origin(owner, s3, bucket):
     s3.put_object(Bucket=bucket, Key="film.webm", Body=bytes(owner.page.evaluate(RECORD_VIDEO)))
     s3.put_object(Bucket=bucket, Key="paper.pdf", Body=PDF)

@@ -168,7 +168,12 @@ def test_the_benchmark_drives_the_key_value_api(cluster, api, quorate, operation
 
 @pytest.mark.parametrize(
     ("language", "command"),
-    [("python", [sys.executable, "kv.py"]), ("javascript", ["node", "kv.mjs"]), ("go", ["go", "run", "kv.go"])],
+    [
+        ("python", [sys.executable, "kv.py"]),
+        ("javascript", ["node", "kv.mjs"]),
+        # With an empty build cache, Go first compiles its standard library.
+        pytest.param("go", ["go", "run", "kv.go"], marks=pytest.mark.lengthy),
+    ],
 )
 def test_the_examples_keep_a_cart_a_counter_and_a_lease(api, run, language, command):
     if not shutil.which(command[0]):
