@@ -709,7 +709,7 @@ mod checker {
             &["src/ring/a.rs:3: ring (layer 2) imports"],
         );
         check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 11)"]);
-        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 8)"]);
+        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 10)"]);
         check("net/a.rs", "use crate::{\n  codec, // crate::s3\n  blob,\n};", &["imports blob"]);
         check("cli/a.rs", "use quorate::node::Node;\nuse quorate::main;", &["main, which has no"]);
     }
