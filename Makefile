@@ -38,7 +38,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
+	benchmark-events benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -141,6 +141,9 @@ benchmark-kept: release ## Compare replication, erasure coding and encryption on
 	benchmarks/kept-benchmark.sh
 
 # The quorate binary also limits the system allocator to two arenas.
+benchmark-events: release ## Compare the CPU time of a PUT with and without a notification, and measure the lag of events
+	benchmarks/events.py --program $(RELEASE)/release/quorate
+
 benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
 benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")
 	benchmarks/kv.py $(KV_ARGS)
