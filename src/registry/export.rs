@@ -31,7 +31,7 @@ const PASSPHRASE_CHARS_MIN: usize = 8;
 
 /// The secret from which the key of an export is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(rename_all = "snake_case")]
 pub enum ExportProtection {
     /// A passphrase that the operator chose.
     Passphrase,

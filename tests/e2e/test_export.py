@@ -63,7 +63,8 @@ def source(new_module_cluster):
     s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
     s3.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=LOCK)
     queue = {"Id": "all", "QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}
-    s3.put_bucket_notification_configuration(Bucket="locked", NotificationConfiguration={"QueueConfigurations": [queue]})
+    rules = {"QueueConfigurations": [queue]}
+    s3.put_bucket_notification_configuration(Bucket="locked", NotificationConfiguration=rules)
     for key, body in OBJECTS.items():
         s3.put_object(Bucket="photos", Key=key, Body=body)
     s3.put_object(Bucket="photos", Key="a/one", Body=b"1", ServerSideEncryption="AES256")
