@@ -9,7 +9,6 @@ use axum::{Json, Router};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
 use crate::registry::RegistryError;
 use crate::sites::{AddSite, Removal, SiteAddress, SiteError, Sites, SitesReport};
 
@@ -21,8 +20,8 @@ use super::error::{AdminError, ErrorKind};
 pub struct SiteInvitation {
     /// The secret that the adding cluster needs.
     pub invitation: String,
-    /// The time at which the invitation stops working.
-    pub expires: UnixMillis,
+    /// The time at which the invitation stops working, in Unix milliseconds.
+    pub expires_unix_ms: u64,
 }
 
 /// A request to replace the endpoints of a site.
@@ -172,7 +171,7 @@ async fn promote(
 
 async fn invite(State(control): Control) -> Result<Json<SiteInvitation>, AdminError> {
     let (invitation, expires) = sites_of(&*control)?.invite().await?;
-    Ok(Json(SiteInvitation { invitation, expires }))
+    Ok(Json(SiteInvitation { invitation, expires_unix_ms: expires.0 }))
 }
 
 async fn acknowledge(State(control): Control) -> Result<StatusCode, AdminError> {

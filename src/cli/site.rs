@@ -150,7 +150,7 @@ pub(super) async fn run(
         }
         SiteCommand::Invite => {
             return Report::formatted(output, &invite(&admin).await?, |it| {
-                let expires = format_time(it.expires.0);
+                let expires = format_time(it.expires_unix_ms);
                 eprintln!("Pass this to 'quorate site add --invitation' before {expires}:");
                 format!("{}\n", it.invitation)
             });

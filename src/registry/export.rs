@@ -12,7 +12,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{decode_message, encode_message};
-use crate::env::{Entropy, UnixMillis, blocking};
+use crate::env::{Entropy, blocking};
 use crate::replication::Outcome;
 
 use super::entries::{Entry, EntryKey};
@@ -46,8 +46,8 @@ pub struct ExportFile {
     pub format: String,
     /// The version of the format, which is 1.
     pub version: u32,
-    /// The time of the export.
-    pub created: UnixMillis,
+    /// The time of the export, in Unix milliseconds.
+    pub created_unix_ms: u64,
     /// The ID of the exporting cluster.
     pub cluster_id: String,
     /// The names of the entries, for people.
@@ -138,10 +138,10 @@ impl ExportFile {
 
     /// Returns every field except the data and the checksum, which the encryption authenticates.
     fn header(&self) -> String {
-        let Self {
-            format, version, created, cluster_id, contents, omitted, protection, salt, ..
-        } = self;
-        let fields = (format, version, created, cluster_id, contents, omitted, protection, salt);
+        let fields = (
+            (&self.format, self.version, self.created_unix_ms, &self.cluster_id),
+            (&self.contents, &self.omitted, self.protection, &self.salt),
+        );
         serde_json::to_string(&fields).unwrap_or_default()
     }
 
@@ -225,7 +225,7 @@ impl Registry {
         let file = ExportFile {
             format: FORMAT_NAME.to_owned(),
             version: FORMAT_VERSION,
-            created: context.clock.wall(),
+            created_unix_ms: context.clock.wall().0,
             cluster_id: layout.cluster().to_string(),
             contents: entries.iter().map(|entry| entry.key().to_string()).collect(),
             omitted,
@@ -293,7 +293,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use crate::env::{OsEntropy, UnixMillis};
+    use crate::env::OsEntropy;
 
     use super::{ExportError, ExportFile, ExportProtection, SecretBox, SecretRole};
 
@@ -305,7 +305,7 @@ mod tests {
         let file = ExportFile {
             format: super::FORMAT_NAME.to_owned(),
             version: 1,
-            created: UnixMillis(7),
+            created_unix_ms: 7,
             cluster_id: "c".to_owned(),
             contents: vec!["bucket photos".to_owned()],
             omitted: Vec::new(),
