@@ -55,17 +55,17 @@ func holdLease(name, holder, etag string) string {
 	if etag == "" {
 		headers = map[string]string{"X-Quorate-TTL": "30", "If-None-Match": "*"}
 	}
-	_, next := call("PUT", "locks/"+url.PathEscape(name), holder, headers)
+	_, next := call("PUT", "leases/"+url.PathEscape(name), holder, headers)
 	return next
 }
 
 func releaseLease(name, etag string) {
-	call("DELETE", "locks/"+url.PathEscape(name), "", map[string]string{"If-Match": etag})
+	call("DELETE", "leases/"+url.PathEscape(name), "", map[string]string{"If-Match": etag})
 }
 
 func main() {
 	call("PUT", "shop?kv=siblings", "", nil)
-	call("PUT", "locks?kv=strong", "", nil)
+	call("PUT", "leases?kv=strong", "", nil)
 
 	update[[]string]("carts/go", `{"add": ["milk", "tea", "bread"]}`)
 	fmt.Println("cart:", strings.Join(update[[]string]("carts/go", `{"remove": ["tea"]}`), " "))

@@ -28,14 +28,14 @@ async function update(key, change) {
  */
 async function holdLease(name, holder, etag) {
   const headers = { [etag ? 'if-match' : 'if-none-match']: etag ?? '*', 'x-quorate-ttl': '30' };
-  return (await call('PUT', `locks/${encodeURIComponent(name)}`, holder, headers))?.headers.get('etag') ?? null;
+  return (await call('PUT', `leases/${encodeURIComponent(name)}`, holder, headers))?.headers.get('etag') ?? null;
 }
 
 /** @type {(name: string, etag: string) => Promise<unknown>} */
-const releaseLease = (name, etag) => call('DELETE', `locks/${encodeURIComponent(name)}`, undefined, { 'if-match': etag });
+const releaseLease = (name, etag) => call('DELETE', `leases/${encodeURIComponent(name)}`, undefined, { 'if-match': etag });
 
 await call('PUT', 'shop?kv=siblings');
-await call('PUT', 'locks?kv=strong');
+await call('PUT', 'leases?kv=strong');
 
 await update('carts/javascript', { add: ['milk', 'tea', 'bread'] });
 console.log('cart:', ...await update('carts/javascript', { remove: ['tea'] }));

@@ -36,16 +36,16 @@ def update(key: str, **change: Any) -> Any:
 def hold_lease(name: str, holder: str, etag: str | None = None) -> str | None:
     """Acquires a lease for 30 seconds, or renews it. Returns its new ETag, or None if another client has it."""
     condition = {"If-Match": etag} if etag else {"If-None-Match": "*"}
-    response = call("PUT", f"locks/{quote(name, safe='')}", holder, {**condition, "X-Quorate-TTL": "30"})
+    response = call("PUT", f"leases/{quote(name, safe='')}", holder, {**condition, "X-Quorate-TTL": "30"})
     return response.headers["ETag"] if response else None
 
 
 def release_lease(name: str, etag: str) -> None:
-    call("DELETE", f"locks/{quote(name, safe='')}", headers={"If-Match": etag})
+    call("DELETE", f"leases/{quote(name, safe='')}", headers={"If-Match": etag})
 
 
 call("PUT", "shop?kv=siblings")
-call("PUT", "locks?kv=strong")
+call("PUT", "leases?kv=strong")
 
 update("carts/python", add=["milk", "tea", "bread"])
 print("cart:", *update("carts/python", remove=["tea"]))

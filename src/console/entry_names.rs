@@ -63,7 +63,13 @@ pub(super) fn entry_names<'a>(keys: impl Iterator<Item = &'a str>) -> Vec<String
     let (mut taken, mut number) = (BTreeSet::new(), 1);
     for name in &mut names {
         let original = name.clone();
-        while is_directory(&name.to_lowercase()) || !taken.insert(name.to_lowercase()) {
+        loop {
+            let lower = name.to_lowercase();
+            // A directory that was renamed must not take the name of a file either.
+            let is_reserved = *name != original && wanted.contains(lower.trim_end_matches('/'));
+            if !is_reserved && !is_directory(&lower) && taken.insert(lower) {
+                break;
+            }
             number += 1;
             *name = numbered(&original, number);
         }

@@ -184,4 +184,4 @@ def test_the_examples_keep_a_cart_a_counter_and_a_lease(api, run, language, comm
 
         assert printed == f"cart: bread milk\nvisits: {visits}\nlease: acquired\nrival: rejected\nlease: renewed\n"
     assert api.get("shop", f"carts/{language}").json()["value"] == ["bread", "milk"]
-    assert api.get("locks", language).status == 404
+    assert api.get("leases", language).status == 404
