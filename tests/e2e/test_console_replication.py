@@ -21,7 +21,9 @@ def test_an_operator_adds_a_rule_and_repairs_a_replica(request, cluster, s3):
     tab.type("Destination ARN", arn)
     tab.press("Save")
     expect(tab.row("Destinations", copy)).to_contain_text("exact")
-    assert s3.get_bucket_replication(Bucket=bucket)["ReplicationConfiguration"]["Rules"][0]["Destination"] == {"Bucket": arn}
+    assert s3.get_bucket_replication(Bucket=bucket)["ReplicationConfiguration"]["Rules"][0]["Destination"] == {
+        "Bucket": arn
+    }
 
     tab.press("Verify")
     tab.page.get_by_label("Queue missing and different objects").check()

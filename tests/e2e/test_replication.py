@@ -64,8 +64,19 @@ def test_a_configuration_is_returned_as_it_was_written(pair):
     tags = [{"Key": "a", "Value": "1"}, {"Key": "b", "Value": ""}]
     rules = [
         rule(it.arn, Filter={"Prefix": "x/"}, ExistingObjectReplication=ENABLED),
-        rule(it.arn, ID="tagged", Priority=7, Filter={"And": {"Prefix": "x/", "Tags": tags}}, DeleteMarkerReplication=DISABLED),
-        {"ID": "first schema", "Prefix": "y/", "Status": "Disabled", "Destination": {"Bucket": it.arn, "StorageClass": "STANDARD_IA"}},
+        rule(
+            it.arn,
+            ID="tagged",
+            Priority=7,
+            Filter={"And": {"Prefix": "x/", "Tags": tags}},
+            DeleteMarkerReplication=DISABLED,
+        ),
+        {
+            "ID": "first schema",
+            "Prefix": "y/",
+            "Status": "Disabled",
+            "Destination": {"Bucket": it.arn, "StorageClass": "STANDARD_IA"},
+        },
     ]
     configuration = {"Role": "arn:aws:iam::123456789012:role/any", "Rules": rules}
     it.s3.put_bucket_replication(Bucket=it.bucket, ReplicationConfiguration=configuration)

@@ -42,7 +42,9 @@ def pair(request, cluster):
         copy = new_bucket(remote, **options)
         arn = add_target(node, relay.url, copy, server.key)
         bucket = new_bucket(s3, **options)
-        return SimpleNamespace(node=node, s3=s3, bucket=bucket, remote=remote, copy=copy, arn=arn, relay=relay, server=server)
+        return SimpleNamespace(
+            node=node, s3=s3, bucket=bucket, remote=remote, copy=copy, arn=arn, relay=relay, server=server
+        )
 
     yield create
     relay.close()
@@ -51,7 +53,9 @@ def pair(request, cluster):
 def bodies(s3, bucket, key):
     """Returns the data of each version of a key, oldest first."""
     versions = s3.list_object_versions(Bucket=bucket, Prefix=key).get("Versions", [])
-    return [s3.get_object(Bucket=bucket, Key=key, VersionId=it["VersionId"])["Body"].read() for it in reversed(versions)]
+    return [
+        s3.get_object(Bucket=bucket, Key=key, VersionId=it["VersionId"])["Body"].read() for it in reversed(versions)
+    ]
 
 
 def test_rclone_finds_no_difference(pair, cluster, tmp_path):
@@ -61,7 +65,9 @@ def test_rclone_finds_no_difference(pair, cluster, tmp_path):
     direct = add_target(it.node, it.server.endpoint, copy := new_bucket(it.remote), it.server.key)
     replicate(it.s3, it.bucket, rule(direct, ExistingObjectReplication=ENABLED))
     for key in ("space and+plus", "percent%41?#&=", "üñí/çödé", "<xml>'\""):
-        it.s3.put_object(Bucket=it.bucket, Key=key, Body=key.encode(), ContentType="text/x-test", Metadata={"a": "b  c"})
+        it.s3.put_object(
+            Bucket=it.bucket, Key=key, Body=key.encode(), ContentType="text/x-test", Metadata={"a": "b  c"}
+        )
     put_parts(it.s3, it.bucket, "parts", [6 * MIB, 5 * MIB, 11])
     it.s3.put_object(Bucket=it.bucket, Key="whole", Body=secrets.token_bytes(20 * MIB))
     it.s3.delete_object(Bucket=it.bucket, Key="old/7")
@@ -117,7 +123,9 @@ def test_deleting_the_current_version_restores_the_previous_one(pair):
     versions = [it.s3.put_object(Bucket=it.bucket, Key="k", Body=body)["VersionId"] for body in (b"1", b"2", b"3")]
     catch_up(it.node, it.bucket)
 
-    it.s3.put_object_tagging(Bucket=it.bucket, Key="k", VersionId=versions[1], Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    it.s3.put_object_tagging(
+        Bucket=it.bucket, Key="k", VersionId=versions[1], Tagging={"TagSet": [{"Key": "a", "Value": "b"}]}
+    )
     it.s3.delete_object(Bucket=it.bucket, Key="k", VersionId=versions[2])
     catch_up(it.node, it.bucket)
     assert bodies(it.remote, it.copy, "k") == [b"1", b"2"]
@@ -166,9 +174,17 @@ def test_locks_are_copied_and_extended(pair):
 def test_a_missing_bucket_is_retried_and_minios_sdk_configures_the_rule(pair, cluster):
     it = pair()
     it.remote.delete_bucket(Bucket=it.copy)
-    sdk = Minio(f"127.0.0.1:{it.node.s3_port}", access_key=cluster.key[0], secret_key=cluster.key[1], secure=False, region=REGION)
+    sdk = Minio(
+        f"127.0.0.1:{it.node.s3_port}",
+        access_key=cluster.key[0],
+        secret_key=cluster.key[1],
+        secure=False,
+        region=REGION,
+    )
     markers = DeleteMarkerReplication(ON)
-    only = Rule(destination=Destination(it.arn), status=ON, rule_filter=Filter(prefix=""), delete_marker_replication=markers)
+    only = Rule(
+        destination=Destination(it.arn), status=ON, rule_filter=Filter(prefix=""), delete_marker_replication=markers
+    )
     sdk.set_bucket_replication(it.bucket, ReplicationConfig("", [only]))
     assert sdk.get_bucket_replication(it.bucket).rules[0].destination.bucket_arn == it.arn
     it.s3.put_object(Bucket=it.bucket, Key="k", Body=b"late")
