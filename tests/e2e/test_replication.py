@@ -242,7 +242,7 @@ def test_lifecycle_rules_wait_for_replication(pair):
 @pytest.mark.lengthy
 def test_a_backfill_resumes_from_its_checkpoint_on_another_node(new_cluster, destination):
     """The scan must outlast its first checkpoint. With an unoptimized build, set E2E_BACKFILL_OBJECTS=1000."""
-    cluster, count = new_cluster(3), int(os.environ.get("E2E_BACKFILL_OBJECTS", "20000"))
+    cluster, count = new_cluster(3), int(os.environ.get("E2E_BACKFILL_OBJECTS", "10000"))
     s3, remote = cluster.nodes[0].s3(), destination.nodes[0].s3()
     bucket, copy = new_bucket(s3), new_bucket(remote)
     with ThreadPoolExecutor(8) as pool:

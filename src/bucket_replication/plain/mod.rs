@@ -228,7 +228,8 @@ impl PlainDelivery<'_> {
         };
         match change.summary.kind {
             EventKind::DeleteMarker => {
-                if Remote::read(self.client, key).await?.head().is_some_and(is_older) {
+                let remote = Remote::read(self.client, key).await?;
+                if remote.head().is_some_and(is_older) {
                     self.client.delete_object(key, None).await?;
                 }
             }
