@@ -818,6 +818,31 @@ pub const TABLE: &[Entry] = &[
         "the sites keep different objects",
     ),
     test(
+        Mutation::SiteAccessIgnored,
+        ("strong", "replicas::rules::frozen_site_rejects_earlier_requests_and_accepts_replicas"),
+        1,
+        "a frozen bucket accepts a write",
+    ),
+    test(
+        Mutation::SwitchAfterThaw,
+        (
+            LIBRARY,
+            "registry::settings::placement_change::tests::switch_fails_after_its_freeze_was_replaced",
+        ),
+        1,
+        "an undrained home is replaced",
+    ),
+    test(
+        Mutation::FailedHomeReceives,
+        (
+            LIBRARY,
+            "sites::placement::replication::tests::\
+             receiver_rejects_other_terms_and_waits_for_its_own_rejoin",
+        ),
+        1,
+        "a site accepts a change too early",
+    ),
+    test(
         Mutation::StampWithoutTerm,
         ("strong", "replicas::rules::write_of_a_failed_home_is_set_aside_as_a_conflict"),
         1,

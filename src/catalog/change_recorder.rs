@@ -279,7 +279,9 @@ impl ChangeRecorder {
 
     /// Adds an entry for the subscriptions that select the change, if there are any.
     fn add(&self, outbox: &mut Outbox, draft: &Draft<'_>) -> Result<(), CatalogError> {
-        if let Some(reason) = self.settings.write_refusal(&self.context.source) {
+        if let Some(reason) = self.settings.write_refusal(&self.context.source)
+            && !is_planted(Mutation::SiteAccessIgnored)
+        {
             return Err(CatalogError::SlowDown { reason });
         }
         let subscribers = self.subscribers(draft)?;

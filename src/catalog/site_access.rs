@@ -31,17 +31,6 @@ pub(super) fn check_client_write(bucket: &BucketRecord) -> Result<(), CatalogErr
     }
 }
 
-/// Rejects a new key-value entry in a bucket with copies, because a change of the home would lose
-/// it.
-pub(super) fn check_value_write(bucket: &BucketRecord) -> Result<(), CatalogError> {
-    if bucket.settings.has_site_copies() {
-        let reason = "the bucket has copies at other sites, and key-value data is not replicated; \
-                      use a bucket without copies";
-        return Err(CatalogError::Refused { reason: reason.to_owned() });
-    }
-    check_client_write(bucket)
-}
-
 /// The position of a purge.
 #[derive(Clone, Debug, Default)]
 pub struct PurgeCursor {

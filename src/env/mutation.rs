@@ -275,6 +275,12 @@ mutations! {
     StampFromClock = "stamp-from-clock",
     /// A stamp does not contain the term of the bucket's placement.
     StampWithoutTerm = "stamp-without-term",
+    /// The catalog accepts a client's write at a site that is frozen or is not the bucket's home.
+    SiteAccessIgnored = "site-access-ignored",
+    /// A switch changes the home although its freeze has ended.
+    SwitchAfterThaw = "switch-after-thaw",
+    /// A failed home receives changes before it has delivered its own.
+    FailedHomeReceives = "failed-home-receives",
     /// A change of an object's tags counts as a new write of its data.
     MetadataStampsData = "metadata-stamps-data",
     /// The write of a replica starts on arrival instead of at the sender's ticket.

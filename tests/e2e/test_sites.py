@@ -136,7 +136,7 @@ def test_location_constraint_chooses_the_home_and_copies_stay_within_a_site(site
 def test_switch_under_load_loses_nothing(sites):
     bucket = sites.new_bucket("--copies", "west")
     east, west = sites.east.s3(), sites.west.s3()
-    assert Kv(sites.east).put(bucket, "k", b"v").status == 409
+    assert b"not replicated" in Kv(sites.east).put(bucket, "k", b"v").body
 
     with Writers([east, west], bucket) as writers:
         for node, home in [(sites.east, "west"), (sites.east, "east")]:

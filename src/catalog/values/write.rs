@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::quota_ledger::QuotaReservation;
-use crate::catalog::site_access::check_value_write;
+use crate::catalog::site_access::check_client_write;
 use crate::causality::CausalContext;
 use crate::env::UnixMillis;
 use crate::registry::BucketRecord;
@@ -150,6 +150,12 @@ pub enum KvWriteError {
         /// The limit and the remedy.
         reason: String,
     },
+    /// The bucket has copies at other sites. Nothing was changed.
+    #[error(
+        "the bucket has copies at other sites, and key-value data is not replicated; use a bucket \
+         without copies"
+    )]
+    NotReplicated,
 }
 
 impl From<KvWriteError> for CatalogError {
@@ -184,7 +190,11 @@ impl KvStore<'_> {
         key: &Key,
         write: KvWrite,
     ) -> Result<KvState, KvWriteError> {
-        check_value_write(bucket)?;
+        // A change of the home would lose the value.
+        if bucket.settings.has_site_copies() {
+            return Err(KvWriteError::NotReplicated);
+        }
+        check_client_write(bucket)?;
         let attributes = self.attributes_of(&write)?;
         let is_limited = write.change != KvChange::Delete
             && (!bucket.settings.quota.is_none()

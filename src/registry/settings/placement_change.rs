@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
 
 use super::placement::{Freeze, Placement, PlacementMode, Verification};
 
@@ -171,7 +172,7 @@ impl Placement {
 
     /// Changes the home under `freeze`, and returns the former home unless the change was repeated.
     fn switch(&mut self, freeze: &Freeze) -> Result<Option<String>, PlacementConflict> {
-        match self.frozen.as_ref() == Some(freeze) {
+        match self.frozen.as_ref() == Some(freeze) || is_planted(Mutation::SwitchAfterThaw) {
             _ if self.home == freeze.to => Ok(None),
             true => Ok(Some(self.replace_home(&freeze.to))),
             false => Err(PlacementConflict::Thawed),
@@ -272,7 +273,11 @@ mod tests {
             PlacementChange::Switch(freeze(1)),
         ];
 
-        assert_eq!(after(&changes), Err(PlacementConflict::Thawed));
+        assert_eq!(
+            after(&changes),
+            Err(PlacementConflict::Thawed),
+            "an undrained home is replaced"
+        );
     }
 
     #[test]

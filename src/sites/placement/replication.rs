@@ -18,6 +18,7 @@ use crate::bucket_replication::exact::{
 };
 use crate::catalog::{BodyError, CatalogError, Delivery, DeliveryError, DeliveryRequest};
 use crate::client::outbound::{read_body, stream_body};
+use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::BucketRecord;
 use crate::registry::settings::{EventKind, Placement, Purpose};
 use crate::sites::Sites;
@@ -115,7 +116,8 @@ fn write_refusal(placement: &Placement, local: &str, term: u64) -> Option<String
         return Some(format!("the bucket is in term {} here, not in term {term}", placement.term));
     }
     let reason = "this site was failed over, and is still delivering its own writes";
-    placement.failed.contains_key(local).then(|| reason.to_owned())
+    let is_failed = placement.failed.contains_key(local);
+    (is_failed && !is_planted(Mutation::FailedHomeReceives)).then(|| reason.to_owned())
 }
 
 impl Placements {
@@ -243,7 +245,8 @@ mod tests {
 
         assert_eq!(
             [("b", 1), ("b", 2), ("b", 3), ("a", 2)].map(accepts),
-            [false, true, false, false]
+            [false, true, false, false],
+            "a site accepts a change too early"
         );
     }
 

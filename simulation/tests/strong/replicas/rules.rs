@@ -2,9 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate::catalog::{ListUploads, NewEncryption, NewObject, VersionId};
+use quorate::catalog::{
+    CatalogError, DeletionRequest, ListUploads, NewEncryption, NewObject, VersionId,
+};
 use quorate::registry::Versioning;
-use quorate::registry::settings::{Placement, SubscriptionRules};
+use quorate::registry::settings::{Placement, SiteAccess, SubscriptionRules};
 use quorate::store::Family;
 use quorate_simulation::coverage::ArmedCrash;
 
@@ -52,6 +54,22 @@ fn local_write_supersedes_a_replica_with_a_greater_stamp() {
         sites.sleep(2).await;
 
         assert_eq!(texts(&sites.assert_converged(2).await), ["second"]);
+    });
+}
+
+#[test]
+fn frozen_site_rejects_earlier_requests_and_accepts_replicas() {
+    with_sites(3, 2, |sites| async move {
+        sites.at(0).put("k", "kept").await.unwrap();
+        let (catalog, earlier, name) = (sites.catalog(), sites.bucket(0), key("k"));
+        sites.configure(0, |it| it.site_access = SiteAccess::Replica).await;
+
+        let deletion = catalog.delete_object(&earlier, &name, DeletionRequest::default());
+        let is_rejected = matches!(Box::pin(deletion).await, Err(CatalogError::SlowDown { .. }));
+        assert!(is_rejected, "a frozen bucket accepts a write");
+        sites.at(1).put("other", "replica").await.unwrap();
+        sites.heal().await;
+        assert_eq!(texts(&sites.assert_converged(2).await), ["kept", "replica"]);
     });
 }
 
