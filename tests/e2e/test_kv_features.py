@@ -352,7 +352,8 @@ def test_concurrent_updates_of_counters_and_sets_merge(apis, store, mode):
     assert (counter.status, counter.json()["value"], counter.headers["x-quorate-type"]) == (200, 45, "counter")
     assert mode == "siblings" or sorted(counts) == list(range(1, 46))
     assert update(apis[1], store, "set", remove="shared").json()["value"] == [f"{n:02}" for n in range(45)]
-    assert [(it["type"], it["siblings"]) for it in apis[2].scan(store).json()["entries"]] == [("counter", 1), ("set", 1)]
+    entries = apis[2].scan(store).json()["entries"]
+    assert [(it["type"], it["siblings"]) for it in entries] == [("counter", 1), ("set", 1)]
     assert code(update(apis[0], store, "counter", add="x")) == (409, "wrong_type")
     assert code(update(apis[0], store, "counter", increment=2**63 - 1)) == (409, "limit_exceeded")
     assert code(update(apis[0], store, "set", add=[f"m{n}" for n in range(2000)])) == (409, "limit_exceeded")
