@@ -387,8 +387,12 @@ impl Sites {
         let request = InTerm { term: own.list.term, request: keys };
         let fetched: Vec<StoredEntry> =
             self.call(source, FETCH_ROUTE, &request, READ_TIMEOUT).await?;
-        // The answer of a former principal must not overwrite the changes of its successor.
-        if self.membership()?.list.term != own.list.term || fetched.len() != keys.len() {
+        // The answer of a former principal must not overwrite the changes of its successor. That
+        // includes this site's own changes after a concurrent call has completed the handover.
+        let now = self.membership()?;
+        let is_source =
+            now.list.term == own.list.term && now.list.source_of(&now.local) == Some(source);
+        if !is_source || fetched.len() != keys.len() {
             return Err(SiteError::NotPrincipal(source.to_owned()));
         }
         let mut results = Vec::new();
