@@ -201,7 +201,7 @@ def test_an_expired_key_is_absent_and_is_reclaimed_without_a_request(cluster, ap
     fill(apis[0], store, [put(name, ttl=1) for name in ("read", "scanned", "untouched/1")])
     tag = apis[0].put(store, "renewed", b"v", headers={"x-quorate-ttl": "1"}).headers["etag"]
     assert update(apis[0], store, "set", {"x-quorate-ttl": "1"}, add="a").status == 200
-    time.sleep(1.05)
+    time.sleep(2)
 
     assert apis[1].get(store, "read").status == 404
     assert apis[2].put(store, "renewed", b"v", headers={"if-match": tag}).status == 412

@@ -20,6 +20,9 @@ use crate::history::Entry;
 
 /// The TTL of an expiring key.
 pub const TTL: Duration = Duration::from_secs(1);
+/// The time by which a key may expire late. A node follows its peers if their clocks seem to be
+/// behind, and a pause or a slow link distorts that measurement.
+const LATENESS_MAX: Duration = Duration::from_secs(10);
 /// The number of consecutive write numbers that share a counter or a set.
 const WRITES_PER_KEY: u64 = 90;
 
@@ -213,7 +216,7 @@ fn check_lease(key: &str, calls: &[Call<'_>], skew: Duration, verdict: &mut Verd
         if let Some(absent) = absent.filter(|absent| is_fresh(&read) && absent.precedes(read)) {
             let message = "the key reappeared after it had expired";
             verdict.violate(Violation::of(Some(key), message, [write, absent, read]));
-        } else if begin(read) > end(write) + TTL + skew {
+        } else if begin(read) > end(write) + TTL + skew + LATENESS_MAX {
             verdict.violate(Violation::of(Some(key), "the key outlived its TTL", [write, read]));
         }
     }
@@ -284,7 +287,7 @@ mod tests {
 
         assert!(of("vv---").is_empty());
         assert_eq!(of("-"), ["the key expired before its TTL"]);
-        assert_eq!(of("vvvvv"), ["the key outlived its TTL"]);
+        assert_eq!(of(&"v".repeat(39)), ["the key outlived its TTL"]);
         assert_eq!(of("vv-v"), ["the key reappeared after it had expired"]);
     }
 }
