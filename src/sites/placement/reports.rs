@@ -167,7 +167,8 @@ impl Placements {
     /// Changes a bucket's copies or mode. Copies are filled and removed in the background.
     ///
     /// # Errors
-    /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement.
+    /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement, and
+    /// [`PlacementError::Unavailable`] if the copies would change while the home is unavailable.
     pub async fn configure(
         &self,
         name: &str,
@@ -185,6 +186,16 @@ impl Placements {
         }
         if copies.as_ref().is_some_and(|copies| !copies.is_subset(&placement.copies)) {
             self.check_copyable(&bucket, &placement.home).await?;
+        }
+        // A copy may be all that remains of a bucket whose home does not respond.
+        if copies.as_ref().is_some_and(|copies| !placement.copies.is_subset(copies)) {
+            self.inspect(&placement.home, name).await.map_err(|error| {
+                PlacementError::unavailable(format!(
+                    "cannot remove a copy of bucket '{name}', because its home '{}' is \
+                     unavailable ({error}); restore that site, or run 'quorate site failover'",
+                    placement.home
+                ))
+            })?;
         }
         self.change(name, &PlacementChange::Configure { copies, mode, stale_reads }, &[]).await?;
         self.show(name).await
