@@ -68,7 +68,9 @@ impl ListenerRights {
                     // name needs a new request.
                     let current = registry.bucket(original.name.as_str());
                     let bucket = current.unwrap_or_else(|| Arc::clone(original));
+                    // After a switch, the client must reconnect to reach the new home.
                     bucket.id == original.id
+                        && bucket.settings.is_home()
                         && rights
                             .context(bucket, None)
                             .allows(Action::ListenBucketNotification, ObjectState::Unread)
