@@ -248,8 +248,9 @@ impl KvStore<'_> {
         // If the read fails, the write is charged in full.
         let record = self.read_record((bucket, key), write.level).await.ok();
         let live = record.as_ref().map(|(record, _)| record.live(self.now())).unwrap_or_default();
-        let replaces_all =
-            bucket.settings.kv == KvMode::Strong || write.conditions.if_match.is_some();
+        // With both `If-Match` and a context, only the context selects the siblings to replace.
+        let replaces_all = bucket.settings.kv == KvMode::Strong
+            || (write.conditions.if_match.is_some() && write.context().is_none());
         let is_replaced = |live: &&LiveValue<'_>| {
             replaces_all || write.context().is_some_and(|context| context.seen.contains(live.dot))
         };
