@@ -412,6 +412,13 @@ impl Sites {
         if local.digest == wanted.digest || wanted.digest == Some(EntryDigest::UNREADABLE) {
             return Ok(());
         }
+        if rolls_back_placement(local.entry.as_ref(), wanted.entry.as_ref()) {
+            return Err(SiteError::Refused(
+                "the principal has an outdated placement of this bucket, so this site keeps its \
+                 own; promote a site that has the current placement"
+                    .to_owned(),
+            ));
+        }
         let registry = self.registry().local_site();
         let result = registry.swap_entry(key, local.version, wanted.entry.as_ref()).await;
         // The bucket no longer exists at the other sites, but has data here. Only as its home can
@@ -428,6 +435,16 @@ impl Sites {
         }
         Ok(result?)
     }
+}
+
+/// Returns whether `wanted` has an older placement of the same bucket, which a forced promotion of
+/// a stale site can cause. That placement may name a home that has since dropped its data.
+fn rolls_back_placement(local: Option<&Entry>, wanted: Option<&Entry>) -> bool {
+    let (Some(Entry::Bucket(local)), Some(Entry::Bucket(wanted))) = (local, wanted) else {
+        return false;
+    };
+    let placements = local.settings.placement.as_ref().zip(wanted.settings.placement.as_ref());
+    local.created == wanted.created && placements.is_some_and(|(own, other)| own.term > other.term)
 }
 
 fn describe_failure(key: &EntryKey, error: &SiteError) -> String {
