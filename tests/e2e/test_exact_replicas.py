@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster import until
-from iam_accounts import Account, allow, policy
+from iam_accounts import Account, allow, deny, policy
 from refusals import refused, send
 from replicas import (
     ENABLED,
@@ -188,6 +188,19 @@ def test_each_kind_of_change_needs_its_own_action(pair):
     fails_without("s3:ReplicateDelete", "AccessDenied")
     catch_up(it.node, it.bucket)
     assert account.s3.list_objects_v2(Bucket=copy)["KeyCount"] == 0
+
+
+def test_a_policy_that_denies_a_write_also_denies_its_replica(pair):
+    node = pair().remote_node
+    account = Account(node)
+    bucket, digest = account.bucket(), "0" * 64
+    for kind, action in (("object", "s3:PutObject"), ("delete", "s3:DeleteObjectVersion")):
+        path = f"/{bucket}/k?quorate-replication={kind}-{digest}"
+        allowed = account.user(f"may-{kind}", allow("s3:*"))
+        denied = account.user(f"may-not-{kind}", allow("s3:*"), deny(action))
+
+        assert send(node, "POST", path, key=allowed)[0] == 400
+        assert send(node, "POST", path, key=denied)[0] == 403
 
 
 def test_a_replica_respects_the_quota_of_the_destination(pair):

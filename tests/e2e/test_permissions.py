@@ -81,9 +81,11 @@ REQUESTS = {
     "ListParts": ("GET", "/{b}/k?" + UPLOAD),
     "CompleteMultipartUpload": ("POST", "/{b}/k?" + UPLOAD),
     "AbortMultipartUpload": ("DELETE", "/{b}/k?" + UPLOAD),
+    "ListenBucketNotification": ("GET", "/{b}?events=s3%3AObjectCreated%3A%2A"),
+    "ReplicateObject": ("POST", "/{b}/k?quorate-replication=delete-" + "0" * 64),
 }
 # Answered to anybody, with what is the caller's own.
-OF_THE_ACCOUNT = {"ListBuckets"}
+OF_THE_ACCOUNT = {"ListBuckets", "ListenNotification"}
 TAGGING = b"<Tagging><TagSet/></Tagging>"
 
 

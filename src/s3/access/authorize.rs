@@ -122,6 +122,11 @@ impl Permit {
         self.context.check(action, ObjectState::Found(found))
     }
 
+    /// Returns whether a policy explicitly denies an additional action on the same key.
+    pub(crate) fn is_denied(&self, action: Action) -> bool {
+        self.context.is_denied(action, ObjectState::Found(&ObjectSettings::default()))
+    }
+
     /// Returns the effective owner of the object.
     pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> &'a OwnerId {
         let bucket = &self.context.bucket;

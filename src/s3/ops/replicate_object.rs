@@ -12,7 +12,7 @@ use crate::catalog::{BodySource, CatalogError, ObjectSettings};
 use crate::s3::access::permission::Action;
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
-use crate::s3::error::S3Error;
+use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::types::Key;
@@ -54,6 +54,15 @@ impl ReplicateObject {
         let (permit, untagged) = (call.access.target()?, ObjectSettings::default());
         if self.token.kind == RequestKind::Compare {
             permit.check_action(Action::ListBucketVersions, &untagged)?;
+        }
+        // A replica must not achieve what a policy denies to an ordinary request.
+        let ordinary: &[Action] = match self.token.kind {
+            RequestKind::Object => &[Action::PutObject],
+            RequestKind::Delete => &[Action::DeleteObject, Action::DeleteObject.for_version()],
+            RequestKind::Hello | RequestKind::Compare => &[],
+        };
+        if ordinary.iter().any(|action| permit.is_denied(*action)) {
+            return Err(Code::AccessDenied.into());
         }
         let allows = |action| self.key.is_some() && permit.check_action(action, &untagged).is_ok();
         let sender = ReplicaSender::Bucket(ReplicaRights {
