@@ -1,6 +1,6 @@
 """Bucket replication from one Quorate cluster to another: the configuration, the delivery and the commands."""
 
-import os
+import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -241,12 +241,15 @@ def test_lifecycle_rules_wait_for_replication(pair):
 
 @pytest.mark.lengthy
 def test_a_backfill_resumes_from_its_checkpoint_on_another_node(new_cluster, destination):
-    """The scan must outlast its first checkpoint. With an unoptimized build, set E2E_BACKFILL_OBJECTS=1000."""
-    cluster, count = new_cluster(3), int(os.environ.get("E2E_BACKFILL_OBJECTS", "10000"))
+    cluster = new_cluster(3)
     s3, remote = cluster.nodes[0].s3(), destination.nodes[0].s3()
     bucket, copy = new_bucket(s3), new_bucket(remote)
+    # The scan must outlast its first checkpoint, so the number of objects follows the machine's speed.
+    count, end = 0, time.monotonic() + 20
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda number: s3.put_object(Bucket=bucket, Key=f"{number:05}", Body=b"x"), range(count)))
+        while time.monotonic() < end or count < 1000:
+            keys = [f"{number:06}" for number in range(count, count + 100)]
+            count += len(list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=b"x"), keys)))
     arn = add_target(cluster.nodes[0], destination.nodes[0].endpoint, copy, destination.key)
     replicate(s3, bucket, rule(arn, ExistingObjectReplication=ENABLED))
 
