@@ -218,6 +218,7 @@ def test_changes_survive_an_outage_of_the_target_and_the_loss_of_a_node(pair, so
     source.nodes[1].start(wait="ready")
 
 
+@pytest.mark.lengthy
 def test_lifecycle_rules_wait_for_replication(pair):
     it = pair()
     it.remote.delete_bucket(Bucket=it.copy)
