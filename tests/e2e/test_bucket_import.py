@@ -248,6 +248,7 @@ def test_cancelling_shows_the_loss_and_needs_force(migration):
     m.new.delete_bucket(Bucket=m.name)
 
 
+@pytest.mark.lengthy
 def test_a_late_write_to_the_origin_is_copied_or_reported(migration):
     m = migration
     m.fill("changed")
@@ -264,6 +265,7 @@ def test_a_late_write_to_the_origin_is_copied_or_reported(migration):
     assert stored(m.new, m.name) == {"changed": b"resolved", "late": b"late" + PADDING}
 
 
+@pytest.mark.lengthy
 def test_unsuitable_buckets_and_targets_are_rejected(cluster, migration):
     m = migration
     assert "does not exist" in m.command(m.name, "--from", "nowhere", code=1)

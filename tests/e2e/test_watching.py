@@ -124,6 +124,7 @@ def test_every_operation_through_another_node_is_reported_in_order(cluster, leve
         ]
 
 
+@pytest.mark.lengthy
 def test_filters_pings_and_delete_markers(cluster):
     bucket, s3 = new_bucket(cluster), cluster.nodes[2].s3()
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
