@@ -257,6 +257,7 @@ def test_a_conflict_prevents_joining_and_a_removed_site_is_separate_again(new_cl
     assert east.s3().get_object(Bucket="both", Key="k")["Body"].read() == b"east"
 
 
+@pytest.mark.lengthy
 def test_settings_freeze_without_the_principal_until_a_forced_promotion(pair):
     east, west = pair
     s3, leaked = west.s3(), new_key(east)
@@ -293,7 +294,7 @@ def test_settings_freeze_without_the_principal_until_a_forced_promotion(pair):
     assert (report(east)["principal"], report(east)["term"]) == ("west", 2)
     assert tag_of(east.s3(west.cluster.key), bucket) == "after"
     assert f"credential {unknown[0]} was created or changed" in site(west, "east")["lost_changes"]
-    assert {"SITE_CHANGES_LOST", "SITE_REGISTRY_STALE"} <= set(findings(east))
+    eventually(lambda: {"SITE_CHANGES_LOST", "SITE_REGISTRY_STALE"} <= set(findings(east)), "health reports both")
     assert east.s3().get_object(Bucket=kept, Key="k")["Body"].read() == b"only at east"
     east.s3().delete_object(Bucket=kept, Key="k")
     east.cli("site", "acknowledge")
