@@ -912,13 +912,13 @@ pub const TABLE: &[Entry] = &[
         Mutation::ExpiryNotRecorded,
         ("strong-key-types", 1, 20, 20),
         2,
-        "I2: a key reappears after it has expired",
+        "I3: expired keys are still stored",
     ),
-    seeds(
+    test(
         Mutation::SumForeignIncrements,
-        ("key-types", 1, 20, 20),
-        2,
-        "I2: a counter includes an increment more than once",
+        (LIBRARY, "catalog::values::data_type_tests::counter_has_one_sibling_for_each_actor"),
+        1,
+        "a replica replaces the increments of other actors",
     ),
     seeds(
         Mutation::UpdateRemovesUnobserved,

@@ -391,6 +391,7 @@ def test_the_command_line_covers_the_new_requests(cluster):
     assert command(node, "delete", name, "--prefix", "b", "--force").stdout == b"Deleted 1 key.\n"
 
 
+@pytest.mark.lengthy
 def test_encrypted_counters_sets_and_waiters_survive_the_loss_of_nodes(new_cluster):
     cluster = new_cluster(3)
     first, second, third = cluster.nodes
