@@ -31,7 +31,6 @@ pub mod run_directory;
 pub mod scenario;
 pub mod split_sides;
 pub mod testbed;
-pub mod webhook;
 pub mod workload;
 
 #[doc(hidden)]

@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::topology::LayoutInfo;
 
-use crate::registry::settings::StorageAmount;
-
 use super::api::BucketInfo;
 use super::charts::{PartitionInfo, PartitionsReport};
 use super::control::ClusterControl;
@@ -108,17 +106,6 @@ pub struct Tolerance {
     pub zones: u8,
 }
 
-/// A bucket with its settings, usage, redundancy, rate limits and key-value entries.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketOverview {
-    /// The bucket with its settings, usage, redundancy and rate limits.
-    #[serde(flatten)]
-    pub report: BucketReport,
-    /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
-    #[serde(default)]
-    pub values: Option<StorageAmount>,
-}
-
 type Control = State<Arc<dyn ClusterControl>>;
 
 pub(super) async fn partitions(State(control): Control) -> Result<Json<PartitionMap>, AdminError> {
@@ -128,11 +115,10 @@ pub(super) async fn partitions(State(control): Control) -> Result<Json<Partition
 pub(super) async fn bucket(
     State(control): Control,
     Path(name): Path<String>,
-) -> Result<Json<BucketOverview>, AdminError> {
+) -> Result<Json<BucketReport>, AdminError> {
     let bucket = control.bucket(&name).await?;
     let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
-    let values = control.bucket_values(&name).await;
-    Ok(Json(BucketOverview { report: BucketReport::new(&*control, details), values }))
+    Ok(Json(BucketReport::new(&*control, details)))
 }
 
 pub(super) async fn stage_doubling(

@@ -180,8 +180,7 @@ impl Authenticator {
         let verifies = |transit| key.verifies(&text(transit), fields.signature);
         let verified = verifies(HeaderTransit::Unmodified)
             || canonical::may_have_been_rewritten(request, &fields.signed)
-                && verifies(HeaderTransit::Rewritten)
-            || request.query.has("events") && verifies(HeaderTransit::UnsortedEvents);
+                && verifies(HeaderTransit::Rewritten);
         if !verified {
             let (text, signed) =
                 (text(HeaderTransit::Unmodified), (&fields.signed[..], HeaderTransit::Unmodified));

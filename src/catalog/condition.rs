@@ -165,7 +165,6 @@ mod tests {
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
             data_write: None,
-            stamps: None,
             class: crate::registry::settings::StorageClass::Standard,
             encryption: None,
         };

@@ -65,8 +65,6 @@ impl Catalog {
             kept_by: master_key_ref,
             wrapped,
             salts: Vec::new(),
-            sizes: Vec::new(),
-            bound_to: None,
             kms: None,
             data_key: Some(data_key),
         })
@@ -90,8 +88,6 @@ impl Catalog {
             kept_by: master_key_ref,
             wrapped,
             salts: Vec::new(),
-            sizes: Vec::new(),
-            bound_to: None,
             kms: None,
             data_key: None,
         })
@@ -198,11 +194,7 @@ impl Catalog {
                 self.kms().decrypt_intermediate_key(name, encrypted).await?
             }
         };
-        let subject = match &encryption.bound_to {
-            Some(original) => [&original.as_bytes()[..], key.as_bytes()].concat(),
-            None => associated_data(bucket, key),
-        };
-        let data_key = secret.unwrap_key(&encryption.wrapped, &subject);
+        let data_key = secret.unwrap_key(&encryption.wrapped, &associated_data(bucket, key));
         let data_key = data_key.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
         if let Some(kms) = &encryption.kms {
             kms.verify(&data_key)?;

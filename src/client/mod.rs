@@ -11,9 +11,7 @@
 
 mod condition;
 mod endpoint;
-pub mod outbound;
 mod response;
-pub mod s3;
 mod trust;
 
 use std::error::Error;

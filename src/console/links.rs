@@ -19,8 +19,6 @@ use super::sessions::Principal;
 
 /// Validity of a download URL. The browser must start the download within this time.
 const DOWNLOAD_EXPIRY: Duration = Duration::from_secs(60);
-/// Validity of the URL of a video or audio preview, whose player requests ranges while it plays.
-const PLAYBACK_EXPIRY: Duration = Duration::from_secs(3_600);
 /// Maximum validity of a presigned URL that S3 allows, in seconds.
 const EXPIRY_SECONDS_MAX: u64 = 7 * 86_400;
 
@@ -32,9 +30,6 @@ pub(super) struct LinkRequest {
     version: Option<String>,
     /// Parameters of a share link. If absent, the URL is for a download from the console.
     share: Option<Share>,
-    /// Whether the console's media player uses the URL.
-    #[serde(default)]
-    is_for_playback: bool,
 }
 
 #[derive(Deserialize)]
@@ -99,8 +94,7 @@ pub(super) async fn create_link(
             // Encode slashes too, because the browser would otherwise resolve `..` segments in the
             // key.
             percent::encode_component(&mut target, &object);
-            let expiry = if request.is_for_playback { PLAYBACK_EXPIRY } else { DOWNLOAD_EXPIRY };
-            (DOWNLOAD_PREFIX, HOST.to_owned(), expiry)
+            (DOWNLOAD_PREFIX, HOST.to_owned(), DOWNLOAD_EXPIRY)
         }
     };
     if let Some(version) = &request.version {

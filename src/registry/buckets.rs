@@ -20,8 +20,7 @@ use super::records::{
 use super::replicated_tables::{MissedMembers, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
-use super::settings::{BucketSettings, Placement};
-use super::subscriptions::check_subscriptions;
+use super::settings::BucketSettings;
 
 /// Default replication factor of a bucket.
 const DEFAULT_REPLICATION_FACTOR: u8 = 3;
@@ -71,7 +70,7 @@ impl CreateBucket {
     }
 
     /// Validates the replication factor, the level and the object lock flag.
-    pub(super) fn validate(&self) -> Result<(), RegistryError> {
+    fn validate(&self) -> Result<(), RegistryError> {
         let (n, level) = (self.n(), self.level());
         if !(1..=MAX_REPLICATION_FACTOR).contains(&n) {
             let reason = format!(
@@ -87,7 +86,7 @@ impl CreateBucket {
     }
 
     /// Builds the row for a new bucket, assuming that its name has never been used.
-    pub(super) fn row(&self, context: &NodeContext) -> BucketRow {
+    fn row(&self, context: &NodeContext) -> BucketRow {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
             version: Version::unminted(),
@@ -160,13 +159,6 @@ impl Registry {
                 row.settings = Arc::new(BucketSettings { codes, ..(*row.settings).clone() });
             }
             None => {}
-        }
-        if let Some(site) = self.site_name() {
-            let settings = Arc::make_mut(&mut row.settings);
-            settings.placement.get_or_insert_with(|| Box::new(Placement::at(&site)));
-            settings.apply_placement(&site);
-            settings.subscriptions.assign_ids(row.epoch, row.created);
-            check_subscriptions(&settings.subscriptions, row.level)?;
         }
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }

@@ -33,7 +33,6 @@
 mod access;
 mod access_log;
 mod admission;
-mod announce;
 mod audit_notes;
 mod body;
 mod call;
@@ -48,9 +47,7 @@ mod ops;
 mod rate_limits;
 mod reply;
 mod request;
-mod sites;
 mod website;
-mod write_context;
 mod xml;
 
 use crate::auth::{dates, percent};

@@ -2,8 +2,6 @@
 //! no I/O.
 
 mod object;
-mod outbox;
-mod stamps;
 mod upload;
 mod version;
 mod version_state;
@@ -14,9 +12,6 @@ pub(super) use super::version_name::{
 pub(super) use object::{
     BodyLocation, ObjectRow, PackedBody, StoredObject, VersionLocation, VersionState,
 };
-pub use outbox::{ChangeSummary, PendingChange};
-pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
-pub(super) use stamps::{ChangeStamp, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};

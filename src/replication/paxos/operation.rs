@@ -25,12 +25,6 @@ pub trait RowChange: Send + Sync {
     fn keeps_base(&self) -> bool {
         false
     }
-
-    /// Returns whether the new record counts as the same write as the record that it replaces, so
-    /// that it keeps its [origin](crate::replication::Version::origin).
-    fn keeps_origin(&self) -> bool {
-        false
-    }
 }
 
 /// The result of applying a [`RowChange`].
@@ -104,9 +98,7 @@ impl Change<Value> for ChangeAdapter {
             RowDecision::Write(record, inline) => {
                 // Never write a record that cannot be decoded again.
                 let value = Value::new(&*self.schema, record, inline);
-                let origin =
-                    current.filter(|_| self.change.keeps_origin()).and_then(|it| it.origin);
-                value.map_or(Decision::Mismatch, |it| Decision::Write(Some(Value { origin, ..it })))
+                value.map_or(Decision::Mismatch, |value| Decision::Write(Some(value)))
             }
         }
     }

@@ -120,8 +120,6 @@ pub(super) struct PageScan<'a> {
     pub(super) rows: &'a dyn RowReader,
     /// The sort key before which the scan ends.
     pub(super) until: Option<&'a Bytes>,
-    /// The form of the records. [`ReadDetail::Record`] selects the abridged form.
-    pub(super) detail: ReadDetail,
 }
 
 impl QuorumCoordinator {
@@ -134,7 +132,7 @@ impl QuorumCoordinator {
         query: &ScanQuery,
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
-        self.scan_until(query, (None, ReadDetail::Record), rows).await
+        self.scan_until(query, None, rows).await
     }
 
     /// Scans one page of the rows in `segment`, which must belong to the query's only slice. The
@@ -163,20 +161,19 @@ impl QuorumCoordinator {
         };
         let following = intervals.next().map(|(from, _)| from);
         let query = ScanQuery { from, ..query.clone() };
-        let page = self.scan_until(&query, (until.as_ref(), ReadDetail::Record), rows).await?;
+        let page = self.scan_until(&query, until.as_ref(), rows).await?;
         Ok(ScanPage { next: page.next.or(following), ..page })
     }
 
-    /// Scans one page of the rows before the sort key `until`.
-    pub(in crate::replication) async fn scan_until(
+    async fn scan_until(
         &self,
         query: &ScanQuery,
-        (until, detail): (Option<&Bytes>, ReadDetail),
+        until: Option<&Bytes>,
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
         let mut retry = self.new_retry_state();
         loop {
-            let page = PageScan { coordinator: self, query, rows, until, detail }.page().await;
+            let page = PageScan { coordinator: self, query, rows, until }.page().await;
             let is_unavailable = matches!(page, Err(ReplicationError::Unavailable { .. }));
             if !is_unavailable || !self.should_retry(&mut retry).await {
                 return page;
@@ -395,7 +392,7 @@ impl PageScan<'_> {
                 .collect(),
             prefix: query.prefix.clone(),
             delimiter: query.delimiter.clone(),
-            want: if rows == ScanDetail::Records { self.detail } else { ReadDetail::Digest },
+            want: if rows == ScanDetail::Records { ReadDetail::Record } else { ReadDetail::Digest },
             visibility: query.shown,
         };
         let layout = epoch.0;

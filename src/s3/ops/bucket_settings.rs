@@ -33,6 +33,8 @@ impl GetBucketSetting {
             "inventory" => Action::GetInventoryConfiguration,
             "location" => Action::GetBucketLocation,
             "metrics" => Action::GetMetricsConfiguration,
+            "notification" => Action::GetBucketNotification,
+            "replication" => Action::GetReplicationConfiguration,
             _ => Action::GetBucketRequestPayment,
         }
     }
@@ -55,13 +57,14 @@ impl GetBucketSetting {
                 }
                 xml
             }
+            "notification" => Xml::document("NotificationConfiguration"),
             "accelerate" => Xml::document("AccelerateConfiguration"),
             "requestPayment" => {
                 let mut xml = Xml::document("RequestPaymentConfiguration");
                 xml.text("Payer", "BucketOwner");
                 xml
             }
-            _ => return Err(S3Error::for_bucket(Code::NotImplemented, call.bucket()?)),
+            name => return Err(S3Error::for_bucket(not_configured_code(name), call.bucket()?)),
         };
         Ok(reply::xml(document))
     }
@@ -76,5 +79,13 @@ fn list_element(name: &str) -> Option<&'static str> {
         "inventory" => Some("ListInventoryConfigurationsResult"),
         "metrics" => Some("ListMetricsConfigurationsResult"),
         _ => None,
+    }
+}
+
+/// Returns the error code that AWS uses when the setting is not configured.
+fn not_configured_code(name: &str) -> Code {
+    match name {
+        "replication" => Code::ReplicationNotFound,
+        _ => Code::NotImplemented,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::auth;
-use crate::registry::settings::{Acl, BucketSettings, KvMode, Ownership, Tags};
+use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
 use crate::registry::{
     BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
 };
@@ -44,7 +44,6 @@ pub(crate) struct CreateBucket {
     requested_acl: RequestedAcl,
     ownership: Option<Ownership>,
     locking: ObjectLocking,
-    kv: Option<KvMode>,
 }
 
 impl CreateBucket {
@@ -69,12 +68,7 @@ impl CreateBucket {
             Some(value) if value.eq_ignore_ascii_case("true") => ObjectLocking::On,
             _ => ObjectLocking::Off,
         };
-        let kv = request.header(headers::KV_MODE_HEADER).map(|text| {
-            let message = "The key-value mode must be siblings or strong.";
-            KvMode::from_name(text)
-                .ok_or_else(|| S3Error::argument(headers::KV_MODE_HEADER, text, message))
-        });
-        Ok(Self { name, level, n, requested_acl, ownership, locking, kv: kv.transpose()? })
+        Ok(Self { name, level, n, requested_acl, ownership, locking })
     }
 
     /// Returns the initial settings of the bucket.
@@ -90,25 +84,20 @@ impl CreateBucket {
         if let Some(ownership) = self.ownership {
             ownership_controls::check_acl_compatible(ownership, acl.as_ref(), owner)?;
         }
-        let kv = self.kv.unwrap_or_default();
-        Ok(BucketSettings { acl, ownership: self.ownership, kv, ..BucketSettings::default() })
+        Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let local_region = &call.shared.region;
         let signed = auth::signed_region(&call.request).filter(|_| call.shared.accepts_any_region);
-        let placements = call.shared.placements.get().filter(|it| it.is_active());
-        let site =
-            placements.and_then(|it| named_location(&document).filter(|name| it.is_site(name)));
         let Configuration { tags, location } =
-            configuration(&document, site.as_deref().or(signed).unwrap_or(local_region))?;
-        let placement = placements.and_then(|it| it.initial_placement(site.as_deref()));
+            configuration(&document, signed.unwrap_or(local_region))?;
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.registry())?;
-        let settings = Arc::new(BucketSettings { tags, placement, ..settings });
-        let Self { name, level, n, locking, kv, .. } = self;
+        let settings = Arc::new(BucketSettings { tags, ..settings });
+        let Self { name, level, n, locking, .. } = self;
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
@@ -121,15 +110,14 @@ impl CreateBucket {
             settings: Arc::clone(settings),
         };
         match call.registry().create_bucket(requested).await {
-            Ok(_) => call.announce_bucket(super::listen::BUCKET_CREATED, &call.caller.writer()),
+            Ok(_) => {}
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
             Err(RegistryError::BucketOwned) if !same_access_and_tags(&call, name, settings) => {
                 return Err(Code::BucketAlreadyExists.into());
             }
             Err(RegistryError::BucketOwned)
-                if region == "us-east-1" && same_settings(&call, name, (level, n, locking, kv)) => {
-            }
+                if region == "us-east-1" && same_settings(&call, name, (level, n, locking)) => {}
             Err(error) => return Err(error.into()),
         }
         let mut reply = reply::empty(StatusCode::OK);
@@ -152,13 +140,12 @@ fn same_access_and_tags(call: &Call, name: &BucketName, requested: &BucketSettin
 fn same_settings(
     call: &Call,
     name: &BucketName,
-    (level, n, locking, kv): (Option<Level>, Option<u8>, ObjectLocking, Option<KvMode>),
+    (level, n, locking): (Option<Level>, Option<u8>, ObjectLocking),
 ) -> bool {
     call.registry().bucket(name.as_str()).is_none_or(|existing| {
         let same_locking = existing.lock.is_some() == (locking == ObjectLocking::On);
         let same_level = level.is_none_or(|level| existing.level == level);
-        let same_mode = kv.is_none_or(|kv| existing.settings.kv == kv);
-        same_locking && same_level && same_mode && n.is_none_or(|n| existing.n == n)
+        same_locking && same_level && n.is_none_or(|n| existing.n == n)
     })
 }
 
@@ -168,11 +155,6 @@ pub(super) struct Configuration {
     tags: Tags,
     /// The `LocationConstraint`, unless it is absent or empty.
     location: Option<String>,
-}
-
-/// Returns the `LocationConstraint` of a valid document.
-fn named_location(document: &[u8]) -> Option<String> {
-    Some(xml::parse(document, &SCHEMA).ok()?.child("LocationConstraint")?.trim().to_owned())
 }
 
 /// Parses a `CreateBucketConfiguration`. Its location, if present, must be `region`.

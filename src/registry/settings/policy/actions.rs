@@ -5,7 +5,7 @@ use super::pattern::Pattern;
 /// Actions that a bucket policy may name, without the `s3:` prefix (AWS service authorization
 /// reference). The list includes actions that this release does not implement. Requests for
 /// unimplemented actions are rejected regardless of the policy.
-const ACTIONS: [&str; 80] = [
+const ACTIONS: [&str; 76] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "CreateBucket",
@@ -54,7 +54,6 @@ const ACTIONS: [&str; 80] = [
     "ListBucketMultipartUploads",
     "ListBucketVersions",
     "ListMultipartUploadParts",
-    "ListenBucketNotification",
     "PutAccelerateConfiguration",
     "PutAnalyticsConfiguration",
     "PutBucketAcl",
@@ -82,9 +81,6 @@ const ACTIONS: [&str; 80] = [
     "PutObjectVersionAcl",
     "PutObjectVersionTagging",
     "PutReplicationConfiguration",
-    "ReplicateDelete",
-    "ReplicateObject",
-    "ReplicateTags",
     "RestoreObject",
 ];
 
