@@ -56,7 +56,7 @@ pub struct DiskInfo {
     pub reason: Option<String>,
     /// The recommended action; `null` if none is needed.
     pub next: Option<String>,
-    /// The size of the disk's file system.
+    /// The size of the disk's file system, without the free blocks that it reserves for root.
     pub total: Option<ByteCount>,
     /// The free space on the disk's file system.
     pub free: Option<ByteCount>,

@@ -84,7 +84,7 @@ pub enum Create {
 pub struct DiskSpace {
     /// Free space in bytes.
     pub free: u64,
-    /// Total size in bytes.
+    /// Used plus free bytes. Free blocks that the file system reserves for root are excluded.
     pub total: u64,
 }
 

@@ -132,7 +132,7 @@ impl Disk for OsDisk {
 }
 
 /// Returns the number of blocks that are used or available, which is the base of the `Use%` column
-/// of `df`. Free blocks that the file system reserves for other users are neither.
+/// of `df`. It excludes free blocks that the file system reserves for root.
 const fn usable_blocks(total: u64, free: u64, available: u64) -> u64 {
     total.saturating_sub(free).saturating_add(available)
 }
