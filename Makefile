@@ -8,7 +8,7 @@ CARGO ?= cargo
 NODES ?=
 SEEDS ?= 20
 FOR ?= 30
-WORKLOADS ?= register,cas-register,creators,counter,delete-recreate,lww,list,set,multipart,siblings,kv-register,versions
+WORKLOADS ?= register,cas-register,creators,counter,delete-recreate,lww,list,set,multipart,siblings,kv-register,versions,events
 MIXES ?= p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp
 SEED ?= 1
 REPORTS ?= $(CARGO_TARGET_DIR)/partition-tests
@@ -19,6 +19,7 @@ TEST_ARGS ?=
 MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
+KV_ARGS ?=
 METADATA_ARGS ?=
 PLACEMENT_ARGS ?=
 ARCHITECTURES ?=
@@ -35,8 +36,9 @@ CLUSTER := scripts/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
+	sites sites-stop sites-clean site-kill \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-metadata benchmark-placement benchmark-tenants \
+	benchmark-events benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -114,6 +116,18 @@ node-start: ## Restart one stopped local node (I=2)
 
 benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-placement benchmark-repair benchmark-scale benchmark-strain benchmark-tenants: export QUORATE_BIN := $(RELEASE)/release/quorate
 
+sites: build ## Start two local clusters (NODES=3 each), joined as the sites east and west
+	@scripts/local-sites.sh start $(NODES)
+
+sites-stop: ## Stop both local sites and keep their data
+	@scripts/local-sites.sh stop
+
+sites-clean: ## Stop both local sites and delete their data
+	@scripts/local-sites.sh clean
+
+site-kill: ## Kill all nodes of one local site (SITE=east)
+	@scripts/local-sites.sh kill "$(SITE)"
+
 bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
@@ -127,6 +141,13 @@ benchmark-kept: release ## Compare replication, erasure coding and encryption on
 	benchmarks/kept-benchmark.sh
 
 # The quorate binary also limits the system allocator to two arenas.
+benchmark-events: release ## Compare the CPU time of a PUT with and without a notification, and measure the lag of events
+	benchmarks/events.py --program $(RELEASE)/release/quorate
+
+benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")
+	benchmarks/kv.py $(KV_ARGS)
+
 benchmark-metadata: deps ## Measure one metadata store with 50 million rows; needs 7 GB (METADATA_ARGS="--objects 1000000")
 	@$(BUILD) build --release --locked --workspace --example metadata-benchmark $(FEATURES)
 	data=$$(mktemp -d .local-metadata.XXXXXX) && trap 'rm -rf "$$data"' EXIT && \

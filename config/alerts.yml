@@ -198,6 +198,45 @@ groups:
         for: 1h
         annotations:
           summary: "This node cannot vote in Paxos rounds for strong keys. It regains its vote once all nodes are up at the same time."
+      - alert: QuorateImportStalled
+        expr: quorate_import_stalled > 0
+        for: 5m
+        annotations:
+          summary: "Imports that cannot finish: {{ $value }}. Run 'quorate bucket import status'."
+      - alert: QuorateImportOriginFailing
+        expr: increase(quorate_import_client_requests_total{result="failed"}[2m]) > 0
+        for: 2m
+        annotations:
+          summary: "Clients receive 503 because this node cannot read from the origin of an import. Run 'quorate bucket import status'."
+      - alert: QuorateTargetFailing
+        expr: >
+          sum by (job, target, purpose) (rate(quorate_outbox_deliveries_total{result="retry"}[2m])) > 0
+          and max by (job, target, purpose) (quorate_outbox_lag_seconds) > 60
+        for: 5m
+        annotations:
+          summary: "Deliveries to {{ $labels.target }} ({{ $labels.purpose }}) keep failing. Run 'quorate status' for the cause."
+      - alert: QuorateTargetLagging
+        expr: max by (job, target, purpose) (quorate_outbox_lag_seconds) > 900
+        for: 5m
+        annotations:
+          summary: "A change has been pending for {{ $labels.target }} ({{ $labels.purpose }}) for over 15 minutes. Run 'quorate status'."
+      - alert: QuorateTargetBacklogHigh
+        expr: >
+          sum by (job, target) (quorate_outbox_pending{purpose="notification"})
+          >= max by (job, target) (quorate_notification_backlog_limit) / 2
+        for: 1m
+        annotations:
+          summary: "The target {{ $labels.target }} has reached half of its backlog limit. Run 'quorate target list'."
+      - alert: QuorateTargetBacklogFull
+        expr: >
+          sum by (job, target) (quorate_outbox_pending{purpose="notification"})
+          >= max by (job, target) (quorate_notification_backlog_limit)
+        annotations:
+          summary: "The target {{ $labels.target }} has reached its backlog limit, so writes are rejected or their events are dropped."
+      - alert: QuorateEventsDropped
+        expr: increase(quorate_outbox_dropped_total[15m]) > 0
+        annotations:
+          summary: "This node has dropped events for {{ $labels.target }}, whose backlog is full. Run 'quorate target list'."
       - alert: QuorateAuditLinesDropped
         expr: increase(quorate_audit_lines_dropped_total[15m]) > 0
         annotations:
@@ -211,3 +250,42 @@ groups:
         expr: increase(quorate_access_log_records_dropped_total{reason!="rejected"}[15m]) > 0
         annotations:
           summary: "This node has dropped S3 server access log records ({{ $labels.reason }}). Run 'quorate status' and 'quorate workers'."
+      - alert: QuorateBucketFrozen
+        expr: quorate_site_placement_problems{problem="frozen"} > 0
+        for: 1m
+        annotations:
+          summary: "A switch between sites has paused the writes to buckets: {{ $value }}. Run 'quorate site buckets'."
+      - alert: QuorateBucketHomeDown
+        expr: quorate_site_placement_problems{problem="home_down"} > 0
+        for: 1m
+        annotations:
+          summary: "The home site of buckets is unreachable: {{ $value }}. Restore it, or run 'quorate site failover SITE'."
+      - alert: QuorateBucketFailedOver
+        expr: quorate_site_placement_problems{problem="failed_over"} > 0
+        for: 1h
+        annotations:
+          summary: "Buckets whose former home has not returned since their failover: {{ $value }}. Run 'quorate site buckets'."
+      - alert: QuorateBucketCopyDiffers
+        expr: quorate_site_placement_problems{problem="differs"} > 0
+        for: 30m
+        annotations:
+          summary: "Buckets with a copy that differs from the home: {{ $value }}. Run 'quorate site verify'."
+      - alert: QuorateSiteWriteConflicts
+        expr: quorate_site_placement_problems{problem="conflicts"} > 0
+        for: 5m
+        annotations:
+          summary: "Writes were set aside after a failover. Run 'quorate site conflicts'."
+      - alert: QuorateSiteUnreachable
+        expr: quorate_site_reachable == 0
+        for: 2m
+        annotations:
+          summary: "This node cannot reach the site {{ $labels.site }}. Run 'quorate site list' for the cause."
+      - alert: QuorateSiteRegistryStale
+        expr: quorate_site_registry_age_seconds > 60 or quorate_site_registry_age_seconds < 0
+        for: 2m
+        annotations:
+          summary: "This site lacks recent buckets, identities or settings of the principal site. Run 'quorate site list'."
+      - alert: QuorateSiteChangesLost
+        expr: quorate_site_lost_changes > 0
+        annotations:
+          summary: "A forced promotion discarded changes at this site: {{ $value }}. Run 'quorate site list'."

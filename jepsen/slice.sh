@@ -48,6 +48,8 @@ attempt run register x --seconds 20
 attempt run siblings sm --seconds 20
 attempt run kv-register dpr --seconds 30
 attempt run packing dp --seconds 20
+attempt run events dp --seconds 20
+attempt run key-types dp --seconds 15
 
 printf '\n%d held, %d broke, %d were skipped\n' ${#held[@]} ${#broke[@]} ${#skipped[@]}
 for one in "${broke[@]}"; do printf 'BROKE: %s\n' "$one"; done

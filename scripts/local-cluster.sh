@@ -11,7 +11,8 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
-LOCAL=$ROOT/.local FIRST_PORT=9000
+# scripts/local-sites.sh sets the folder and the ports of each of its clusters.
+LOCAL=${CLUSTER_FOLDER:-$ROOT/.local} FIRST_PORT=${CLUSTER_FIRST_PORT:-9000}
 # The cluster of scripts/training.sh has a folder and ports of its own.
 [[ -z "${CLUSTER_TRAINS_IN:-}" ]] || LOCAL=$CLUSTER_TRAINS_IN/training-cluster FIRST_PORT=19000
 BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}

@@ -50,6 +50,12 @@ mod federation;
 mod rate_limit;
 pub mod topology;
 
+pub mod bucket_replication;
+pub mod events;
+
+pub mod import;
+pub mod sites;
+
 pub mod admin;
 pub mod console;
 mod iam;

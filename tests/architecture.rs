@@ -33,16 +33,20 @@ const LAYERS: &[(&str, u32)] = &[
     ("rate_limit", 7),
     ("federation", 7),
     ("topology", 7),
-    ("object_health", 8),
-    ("kv", 8),
-    ("minio_admin", 8),
-    ("s3", 8),
-    ("iam", 8),
-    ("admin", 8),
-    ("console", 8),
-    ("node", 9),
-    ("cli", 10),
-    ("main.rs", 11),
+    ("events", 8),
+    ("bucket_replication", 8),
+    ("import", 9),
+    ("sites", 9),
+    ("object_health", 10),
+    ("kv", 10),
+    ("minio_admin", 10),
+    ("s3", 10),
+    ("iam", 10),
+    ("admin", 10),
+    ("console", 10),
+    ("node", 11),
+    ("cli", 12),
+    ("main.rs", 13),
 ];
 
 /// Directories that have sublayers, listed lowest first.
@@ -59,6 +63,8 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
             "objects",
             "uploads",
             "values",
+            "dispatch",
+            "replicas",
             "rotation",
             "pack",
             "gc",
@@ -702,15 +708,15 @@ mod checker {
             "\nuse crate::store::Disk;\n",
             &["src/ring/a.rs:3: ring (layer 2) imports"],
         );
-        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 9)"]);
-        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 8)"]);
+        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 11)"]);
+        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 10)"]);
         check("net/a.rs", "use crate::{\n  codec, // crate::s3\n  blob,\n};", &["imports blob"]);
         check("cli/a.rs", "use quorate::node::Node;\nuse quorate::main;", &["main, which has no"]);
     }
 
     #[test]
     fn modules_in_one_layer_may_not_import_each_other() {
-        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 8) imports kv (layer 8)"]);
+        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 10) imports kv (layer 10)"]);
         check(
             "ring/a.rs",
             "use crate::causality::Dot;",

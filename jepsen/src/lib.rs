@@ -31,6 +31,7 @@ pub mod run_directory;
 pub mod scenario;
 pub mod split_sides;
 pub mod testbed;
+pub mod webhook;
 pub mod workload;
 
 #[doc(hidden)]

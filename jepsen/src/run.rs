@@ -8,18 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use md5::{Digest, Md5};
 use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
 use tokio::sync::oneshot;
 
 use crate::checker::suite::{self, Guarantee, Requirements, worst};
-use crate::checker::{Finding, Verdict, Violation};
+use crate::checker::{Finding, Verdict, Violation, events};
+use crate::content::BodySizes;
 use crate::history::{History, parse};
 use crate::nemesis::{Effect, Kind, Mix, Nemesis, Schedule, summarize};
 use crate::node_location::Tuning;
 use crate::operator::{Operator, all_members, remaining_members};
 use crate::report::directory::ReportDirectory;
 use crate::testbed::{ClockSource, Testbed, TestbedConfig, faketime_library};
-use crate::workload::{BUCKET, Workload, WorkloadContext};
+use crate::webhook::Webhook;
+use crate::workload::{BUCKET, REGISTER_PREFIX, Workload, WorkloadContext};
 
 #[doc(hidden)]
 pub use crate::aliases::run::*;
@@ -169,7 +172,8 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         .with_context(|| format!("cannot create history file {}", path.display()))?;
     let history = History::new(Arc::clone(&clock), Box::new(BufWriter::new(file)));
     let (notes, effects) = (Vec::new(), Vec::new());
-    let mut runner = Runner { config, clock, notes, effects, requirements: requirements(config) };
+    let requirements = requirements(config);
+    let mut runner = Runner { config, clock, notes, effects, requirements, webhook: None };
     let ended = runner.execute(&mut testbed, history).await;
     let context = ended.inspect_err(|_| testbed.folder().keep())?;
     context.history().finish()?;
@@ -178,7 +182,12 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
     }
     let text = std::fs::read_to_string(&path)?;
     let entries = parse(&text)?;
-    let verdicts = suite::check(&entries, &runner.requirements)?;
+    let mut verdicts = suite::check(&entries, &runner.requirements)?;
+    if let Some(webhook) = runner.webhook.take() {
+        let received = webhook.finish(&*runner.clock).await;
+        let etag_of = |number| format!("{:x}", Md5::digest(BodySizes::Kept.of(number).bytes()));
+        verdicts.push(events::check(&entries, (REGISTER_PREFIX, &received), &etag_of)?);
+    }
     let mut result = RunResult {
         verdicts,
         violations: context.violations(),
@@ -214,6 +223,7 @@ pub fn workload_requirements(workload: Workload) -> Requirements {
     let guarantee = Guarantee::of_level(workload.level());
     let workload = match workload {
         Workload::Siblings => suite::Workload::Siblings,
+        Workload::KeyTypes | Workload::StrongKeyTypes => suite::Workload::KeyTypes,
         Workload::Set => suite::Workload::Set,
         Workload::Counter => suite::Workload::Counter,
         Workload::Versions => suite::Workload::Versions,
@@ -225,6 +235,7 @@ pub fn workload_requirements(workload: Workload) -> Requirements {
         | Workload::List
         | Workload::Multipart
         | Workload::Packing
+        | Workload::Events
         | Workload::KvRegister => suite::Workload::Register,
     };
     Requirements::usual(workload, guarantee)
@@ -236,6 +247,7 @@ struct Runner<'a> {
     notes: Vec<String>,
     effects: Vec<Effect>,
     requirements: Requirements,
+    webhook: Option<Webhook>,
 }
 
 impl Runner<'_> {
@@ -247,6 +259,9 @@ impl Runner<'_> {
         let locations = testbed.cluster().places();
         let client = testbed.client().clone();
         self.config.workload.make_bucket(testbed.cluster(), &client, BUCKET).await?;
+        if self.config.workload == Workload::Events {
+            self.webhook = Some(Webhook::subscribe(testbed, BUCKET, REGISTER_PREFIX).await?);
+        }
         let operator = Operator::new(locations.clone(), Arc::clone(&self.clock))?;
         let context = WorkloadContext::new(client, Arc::clone(&self.clock), locations, history);
         context.ask(testbed.cluster().members().to_vec());

@@ -75,7 +75,10 @@ fn every_test_named_in_the_mutation_table_exists() {
                 let (module, name) = name.rsplit_once("::").unwrap();
                 (format!("../src/{}.rs", module.replace("::", "/")), name)
             }
-            Some((module, name)) => (format!("tests/{target}/{module}.rs"), name),
+            Some(_) => {
+                let (module, name) = name.rsplit_once("::").unwrap();
+                (format!("tests/{target}/{}.rs", module.replace("::", "/")), name)
+            }
             None if package.join(&main).exists() => (main, name),
             None => (format!("tests/{target}.rs"), name),
         };

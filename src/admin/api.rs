@@ -184,7 +184,7 @@ pub struct BucketInfo {
     /// The bucket's quota.
     #[serde(default)]
     pub quota: Quota,
-    /// The bucket's current usage; `null` in bucket lists.
+    /// The bucket's current usage, including its key-value entries; `null` in bucket lists.
     #[serde(default)]
     pub holds: Option<StorageAmount>,
     /// The open multipart uploads; `null` in bucket lists. Their bytes count towards quotas, in

@@ -1,7 +1,10 @@
 //! The interface between the admin API and the node that serves it.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 
+use crate::bucket_replication::Replicator;
 use crate::env::UnixMillis;
 use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, Website};
@@ -70,8 +73,28 @@ pub trait ClusterControl: Send + Sync + 'static {
         None
     }
 
+    /// Returns the usage of the key-value API in the bucket with this name.
+    async fn bucket_values(&self, _name: &str) -> Option<crate::registry::settings::StorageAmount> {
+        None
+    }
+
     /// Returns the operations on rate limits, or `None` if this node does not support them.
     fn rate_limits(&self) -> Option<&dyn RateLimitControl> {
+        None
+    }
+
+    /// Returns the component that imports buckets, or `None` if this node has none.
+    fn importer(&self) -> Option<std::sync::Arc<crate::import::Importer>> {
+        None
+    }
+
+    /// Returns the replicator, or `None` if this node does not support bucket replication.
+    fn replicator(&self) -> Option<&Arc<Replicator>> {
+        None
+    }
+
+    /// Returns the operations on targets, or `None` if this node does not support them.
+    fn targets(&self) -> Option<&dyn super::TargetControl> {
         None
     }
 
@@ -212,6 +235,26 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Returns an error if this node cannot decrypt the registry.
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this node does not support users and roles"))
+    }
+
+    /// Returns the data plane of sites, or `None` if this node does not support them.
+    fn placements(&self) -> Option<&std::sync::Arc<crate::sites::Placements>> {
+        None
+    }
+
+    /// Returns the sites, or `None` if this node does not support them.
+    fn sites(&self) -> Option<crate::sites::Sites> {
+        None
+    }
+
+    /// Returns the URLs at which other sites can probably reach this cluster's S3 port.
+    fn s3_endpoints(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the cipher for stored secrets that a cluster with this `cluster.secret` uses.
+    fn cipher_of_secret(&self, _cluster_secret: &str) -> Option<crate::registry::SecretBox> {
+        None
     }
 
     /// Imports users, groups, policies and access keys into one account atomically.

@@ -10,23 +10,30 @@
 //!    descriptions in `docs/openapi-admin.json`.
 
 mod api;
+mod bucket_owner;
 mod charts;
 mod control;
 mod disks;
 mod encryption;
 mod error;
+mod export;
 mod iam_import;
 mod identity;
+mod imports;
 mod layout;
 mod model;
 mod nodes;
 mod object_health;
+mod placements;
 mod ranges;
 mod rate_limits;
 mod rebuild;
 mod repair;
+mod replication;
 mod router;
 mod secret;
+mod sites;
+mod targets;
 mod workers;
 
 #[cfg(test)]
@@ -37,6 +44,7 @@ pub use api::{
     GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
     KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
 };
+pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use control::ClusterControl;
 pub use disks::{DiskChange, DiskInfo, DisksReport};
@@ -45,6 +53,7 @@ pub use encryption::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use error::{AdminError, ErrorKind};
+pub use export::{ExportRequest, RestoreReport, RestoreRequest};
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
     ImportedUser, RejectedEntity,
@@ -57,6 +66,7 @@ pub use identity::{
     SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
     UserInfo,
 };
+pub use imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 pub use layout::{CommitRequest, LayoutChange};
 pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,
@@ -69,7 +79,8 @@ pub use object_health::{
     ObjectPart, SkippedShard,
 };
 pub use ranges::{
-    BucketDetails, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival, Tolerance,
+    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival,
+    Tolerance,
 };
 pub use rate_limits::{BucketReport, BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::RebuildApproval;
@@ -79,6 +90,8 @@ pub use repair::{
 };
 pub use router::{AdminToken, routes};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
+pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
+pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 
 #[doc(hidden)]

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::topology::LayoutInfo;
 
+use crate::registry::settings::StorageAmount;
+
 use super::api::BucketInfo;
 use super::charts::{PartitionInfo, PartitionsReport};
 use super::control::ClusterControl;
@@ -106,6 +108,17 @@ pub struct Tolerance {
     pub zones: u8,
 }
 
+/// A bucket with its settings, usage, redundancy, rate limits and key-value entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketOverview {
+    /// The bucket with its settings, usage, redundancy and rate limits.
+    #[serde(flatten)]
+    pub report: BucketReport,
+    /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
+    #[serde(default)]
+    pub values: Option<StorageAmount>,
+}
+
 type Control = State<Arc<dyn ClusterControl>>;
 
 pub(super) async fn partitions(State(control): Control) -> Result<Json<PartitionMap>, AdminError> {
@@ -115,10 +128,11 @@ pub(super) async fn partitions(State(control): Control) -> Result<Json<Partition
 pub(super) async fn bucket(
     State(control): Control,
     Path(name): Path<String>,
-) -> Result<Json<BucketReport>, AdminError> {
+) -> Result<Json<BucketOverview>, AdminError> {
     let bucket = control.bucket(&name).await?;
     let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
-    Ok(Json(BucketReport::new(&*control, details)))
+    let values = control.bucket_values(&name).await;
+    Ok(Json(BucketOverview { report: BucketReport::new(&*control, details), values }))
 }
 
 pub(super) async fn stage_doubling(

@@ -38,7 +38,7 @@ pub(crate) use notes::{
     auth_error, claimed_key, error, federated, issued_key, note, object, omit, operation, operator,
     parameter, principal, resource, via_console,
 };
-pub(crate) use recorder::{Observer, Recorder, RecorderConfig};
+pub(crate) use recorder::{Observer, Recorder, RecorderConfig, forwarded};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/audit.rs"]

@@ -19,7 +19,7 @@ use crate::http::{Caller, Proxies};
 
 use super::destination::Destination;
 use super::event::{Api, Authentication, Event, clipped};
-use super::notes::{CURRENT, OpenEvent};
+use super::notes::{CURRENT, OpenEvent, note};
 use super::redaction::{redact_path, redact_query, redact_url};
 
 /// The response headers in which the APIs return a request ID.
@@ -131,6 +131,20 @@ impl Recorder {
             Err(error) => tracing::error!(%error, "failed to encode an audit event"),
         }
     }
+}
+
+/// Records the client and the target of a request that another site forwarded, in place of those of
+/// the connection.
+pub(crate) fn forwarded(request: &Request<Body>) {
+    let (uri, caller) = (request.uri(), request.extensions().get::<Caller>());
+    note(|event| {
+        event.authentication = authentication(request);
+        event.source_ip = caller.and_then(|it| it.address).map(|it| it.ip().to_canonical());
+        event.tls = caller.is_some_and(|it| it.encrypted);
+        event.host = header_text(request.headers(), "host", clipped);
+        event.path = redact_path(uri.path());
+        event.query = uri.query().map(redact_query).filter(|query| !query.is_empty());
+    });
 }
 
 fn header_text(headers: &HeaderMap, name: &str, convert: fn(&str) -> String) -> Option<String> {

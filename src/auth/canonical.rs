@@ -21,13 +21,16 @@ pub(crate) const EMPTY_SHA256: &str =
 const PROXY_ALTERED_HEADERS: [(&str, &str); 3] =
     [("accept-encoding", "identity"), ("expect", "100-continue"), ("transfer-encoding", "chunked")];
 
-/// The assumption about proxies under which the canonical request is built.
+/// The assumption about proxies and clients under which the canonical request is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeaderTransit {
     /// The headers have their original values, although a proxy may have removed some of them.
     Unmodified,
     /// A proxy replaced the values of the headers in [`PROXY_ALTERED_HEADERS`].
     Rewritten,
+    /// The headers have their original values, but the client did not sort the values of the
+    /// repeated parameter `events`. minio-go signs ListenBucketNotification in this way.
+    UnsortedEvents,
 }
 
 /// Returns whether the request has a signed header that a proxy may have rewritten.
@@ -64,7 +67,7 @@ pub(super) fn text(
     canonical.push('\n');
     canonical.push_str(&percent::encode_path(&request.path));
     canonical.push('\n');
-    canonical.push_str(&query(request));
+    canonical.push_str(&query(request, transit));
     canonical.push('\n');
     for name in signed {
         let _ = write!(canonical, "{name}:");
@@ -75,7 +78,7 @@ pub(super) fn text(
     canonical
 }
 
-fn query(request: &RequestParts) -> String {
+fn query(request: &RequestParts, transit: HeaderTransit) -> String {
     let encoded = |text: &str| {
         let mut out = String::with_capacity(text.len());
         percent::encode_component(&mut out, text);
@@ -85,7 +88,11 @@ fn query(request: &RequestParts) -> String {
     let mut pairs: Vec<(String, String)> = pairs
         .map(|(name, value)| (encoded(name), encoded(value.as_deref().unwrap_or_default())))
         .collect();
-    pairs.sort_unstable();
+    let keeps_order = |name: &str| transit == HeaderTransit::UnsortedEvents && name == "events";
+    pairs.sort_by(|one, other| match keeps_order(&one.0) {
+        true => one.0.cmp(&other.0),
+        false => one.cmp(other),
+    });
     let mut text = String::with_capacity(256);
     for (name, value) in pairs {
         let separator = if text.is_empty() { "" } else { "&" };

@@ -180,7 +180,8 @@ impl Authenticator {
         let verifies = |transit| key.verifies(&text(transit), fields.signature);
         let verified = verifies(HeaderTransit::Unmodified)
             || canonical::may_have_been_rewritten(request, &fields.signed)
-                && verifies(HeaderTransit::Rewritten);
+                && verifies(HeaderTransit::Rewritten)
+            || request.query.has("events") && verifies(HeaderTransit::UnsortedEvents);
         if !verified {
             let (text, signed) =
                 (text(HeaderTransit::Unmodified), (&fields.signed[..], HeaderTransit::Unmodified));

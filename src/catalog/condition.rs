@@ -165,6 +165,7 @@ mod tests {
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
             data_write: None,
+            stamps: None,
             class: crate::registry::settings::StorageClass::Standard,
             encryption: None,
         };

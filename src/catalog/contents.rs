@@ -3,10 +3,15 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use crate::codec::decode_format;
+use crate::registry::settings::Purpose;
 use crate::registry::{BucketRecord, EmptinessCheck, shards};
 use crate::replication::{
-    Coordinator, Level, ReplicationError, ScanQuery, ScanVisibility, TableId,
+    Coordinator, Level, ReplicationError, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
+
+use super::outbox_index::outbox_in;
+use super::rows::ObjectRow;
 
 /// The number of rows read per scan.
 const PAGE_ROWS: usize = 8_000;
@@ -19,6 +24,12 @@ impl BucketContents {
     #[must_use]
     pub const fn new(coordinator: Coordinator) -> Self {
         Self(coordinator)
+    }
+
+    /// Returns whether a bucket has key-value entries.
+    pub(super) async fn has_values(&self, bucket: &BucketRecord) -> Result<bool, ReplicationError> {
+        Ok(!Box::pin(self.is_table_empty(bucket, TableId::Kv, bucket.level)).await?
+            || !Box::pin(self.is_table_empty(bucket, TableId::Registers, Level::Strong)).await?)
     }
 
     async fn is_table_empty(
@@ -43,7 +54,7 @@ impl BucketContents {
                 shown: ScanVisibility::All,
             };
             let page = self.0.scan(&query).await?;
-            if !page.entries.is_empty() {
+            if page.entries.iter().any(|entry| is_content(bucket, table, entry)) {
                 return Ok(false);
             }
             match page.next {
@@ -54,6 +65,18 @@ impl BucketContents {
     }
 }
 
+/// Returns whether a scanned row prevents the deletion of its bucket. A deleted key does so only
+/// while a subscription still has to receive the deletion.
+fn is_content(bucket: &BucketRecord, table: TableId, entry: &ScanEntry) -> bool {
+    let ScanEntry::Row { record, .. } = entry else { return true };
+    let Some(outbox) = outbox_in(table, record) else { return table != TableId::Versions };
+    let is_live = |row: ObjectRow| row.object.is_some() || row.version_state.is_some();
+    let mut subscriptions = bucket.settings.subscriptions.iter();
+    subscriptions
+        .any(|it| it.purpose() != Purpose::Import && outbox.pending(it.id).next().is_some())
+        || (table == TableId::Objects && decode_format(record).ok().is_none_or(is_live))
+}
+
 #[async_trait]
 impl EmptinessCheck for BucketContents {
     async fn is_empty(
@@ -62,6 +85,8 @@ impl EmptinessCheck for BucketContents {
         level: Level,
     ) -> Result<bool, ReplicationError> {
         Ok(self.is_table_empty(bucket, TableId::Objects, level).await?
+            && (bucket.settings.subscriptions.is_empty()
+                || self.is_table_empty(bucket, TableId::Versions, level).await?)
             && self.is_table_empty(bucket, TableId::Kv, level).await?
             && self.is_table_empty(bucket, TableId::Registers, Level::Strong).await?)
     }

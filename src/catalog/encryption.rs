@@ -19,11 +19,13 @@ use serde::{Deserialize, Serialize};
 use crate::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
 use crate::env::Entropy;
 use crate::registry::KeyName;
+use crate::types::BucketId;
 
 use super::encryption_error::EncryptionError;
 use super::error::CatalogError;
 use super::key_generation::{KeyGeneration, KeySource, vault_key_version};
 use super::kms_attributes::{BoundAttributes, KmsAttributes};
+use super::records::PartMetadata;
 
 /// The master key that wraps an object's data key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +117,13 @@ pub struct Encryption {
     /// One salt per part, or a single salt for an object without parts.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) salts: Vec<Salt>,
+    /// The plaintext size that each salt covers, if the data was not encrypted part by part. That
+    /// applies to replicas, which are encrypted in the chunks of their transfer.
+    #[serde(rename = "z", default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) sizes: Vec<u64>,
+    /// The bucket to which the data key is bound, if the object is the replica of an SSE-C object.
+    #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
+    pub(super) bound_to: Option<Box<BucketId>>,
     /// The SSE-KMS attributes, if the writer set any.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub(super) kms: Option<Box<BoundAttributes>>,
@@ -153,6 +162,20 @@ impl Encryption {
     /// encryption. Each rewrap increases it.
     pub(super) fn revision_of(encryption: Option<&Self>) -> u32 {
         encryption.and_then(|it| it.kept_by.key_generation()).map_or(0, |key| key.generation)
+    }
+
+    /// Returns whether the metadata has fields that only replicas have.
+    pub(super) fn is_received(&self) -> bool {
+        !self.sizes.is_empty() || self.bound_to.is_some()
+    }
+
+    /// Returns the plaintext size that each salt covers, in an object with this size and parts.
+    pub(super) fn body_sizes(&self, size: u64, parts: &[PartMetadata]) -> Vec<u64> {
+        match (&self.sizes[..], parts) {
+            ([], []) => vec![size],
+            ([], parts) => parts.iter().map(|part| part.size).collect(),
+            (sizes, _) => sizes.to_vec(),
+        }
     }
 
     /// Returns the salt of a single-part body.
@@ -224,6 +247,8 @@ impl Encryption {
             kept_by: master_key,
             wrapped,
             salts: vec![Salt::new([7; 16])],
+            sizes: Vec::new(),
+            bound_to: None,
             kms: None,
             data_key: None,
         }

@@ -12,8 +12,36 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cipher::ObjectKey;
+use crate::registry::KeyName;
 
 use super::error::CatalogError;
+
+/// The alias of the key that AWS manages for S3. Quorate maps it to the cluster's default key.
+const MANAGED_ALIAS: &str = "alias/aws/s3";
+
+/// Returns the resource part of an ARN: `key/NAME` or `alias/NAME` in AWS, or the bare name in
+/// MinIO's `arn:aws:kms:NAME`.
+fn arn_resource(arn: &str) -> Option<&str> {
+    match arn.split(':').collect::<Vec<_>>()[..] {
+        ["arn", _, "kms", _, _, resource] | ["arn", _, "kms", resource] => Some(resource),
+        _ => None,
+    }
+}
+
+/// Returns whether a key ID names the key that AWS manages for S3.
+pub(crate) fn is_managed_key_id(id: &str) -> bool {
+    arn_resource(id).unwrap_or(id) == MANAGED_ALIAS
+}
+
+/// Returns the key name in a key ID, alias or ARN, or `None` if the name is invalid.
+pub(crate) fn key_name_of_id(id: &str) -> Option<KeyName> {
+    if is_managed_key_id(id) {
+        return Some(KeyName::usual());
+    }
+    let resource = arn_resource(id).unwrap_or(id);
+    let name = resource.strip_prefix("alias/").or_else(|| resource.strip_prefix("key/"));
+    name.unwrap_or(resource).parse().ok()
+}
 
 /// The attributes of an SSE-KMS object that responses report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,12 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::blob::ObjectName;
 use crate::causality::HybridTime;
+use crate::env::UnixMillis;
 use crate::registry::RegistryError;
 use crate::registry::settings::StorageAmount;
+use crate::replication::TableId;
 use crate::types::{BucketId, ExtentId};
 
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
+use super::outbox_index::LaneId;
+use super::outbox_state::SubscriptionBacklog;
 use super::pack_state::PackingStatus;
 use super::usage::{CountResult, CountedKeys, ShardUsage};
 
@@ -40,6 +44,14 @@ pub(super) enum CatalogRequest {
     Packing { bucket: BucketId },
     /// Return the queried extents that the local replicas of the object records reference.
     References { queries: Vec<ReferenceQuery> },
+    /// Returns the last local keys of a range of the key-value API.
+    LastKeys(super::values::LastKeysQuery),
+    /// Returns the backlogs for which the node is responsible, in one bucket or in all buckets.
+    Backlogs { bucket: Option<BucketId> },
+    /// Returns up to `max` of the oldest keys in the node's outbox index.
+    PendingKeys { lane: LaneId, max: usize },
+    /// Reports rows with overdue changes, by table, routing key and sort key.
+    OverdueRows { lane: LaneId, rows: Vec<(TableId, Bytes, Bytes)> },
 }
 
 /// The extents to look for in the record of one object.
@@ -55,14 +67,40 @@ pub(super) struct ReferenceQuery {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum CatalogReply {
     Done,
-    PurgeFloor { floor: HybridTime },
-    Lost { lost: Vec<LostWrite> },
-    Counted { counted: Vec<ShardUsage> },
-    CountedSegments { counted: Vec<CountResult> },
-    Failed { error: RegistryError },
-    Reencoding { left: StorageAmount },
-    Packing { status: PackingStatus },
-    References { extents: Vec<ExtentId> },
+    PurgeFloor {
+        floor: HybridTime,
+    },
+    Lost {
+        lost: Vec<LostWrite>,
+    },
+    Counted {
+        counted: Vec<ShardUsage>,
+    },
+    CountedSegments {
+        counted: Vec<CountResult>,
+    },
+    Failed {
+        error: RegistryError,
+    },
+    Reencoding {
+        left: StorageAmount,
+    },
+    Packing {
+        status: PackingStatus,
+    },
+    References {
+        extents: Vec<ExtentId>,
+    },
+    /// The response to [`CatalogRequest::LastKeys`].
+    LastKeys(crate::replication::LastKeys),
+    /// The response to [`CatalogRequest::Backlogs`].
+    Backlogs {
+        backlogs: Vec<SubscriptionBacklog>,
+    },
+    /// The response to [`CatalogRequest::PendingKeys`], with the time of each key's oldest change.
+    PendingKeys {
+        keys: Vec<(UnixMillis, Bytes)>,
+    },
 }
 
 impl CatalogReply {

@@ -13,13 +13,18 @@
 //! 5. An acknowledged value of the key-value API is retained until a client that has seen it
 //!    supersedes it. In a register (a key with a single value), the value is retained until any
 //!    later write replaces it.
+//! 6. In a bucket with subscriptions, a write and its outbox entry are decided together.
 
 mod body;
+mod change_recorder;
+mod change_stamper;
 mod checksum;
 mod classes;
 mod compat;
 mod condition;
 mod contents;
+mod delivery_state;
+mod dispatch;
 mod encoding_policy;
 mod encryption;
 mod encryption_error;
@@ -36,6 +41,11 @@ mod messages;
 mod object_keys;
 mod object_record;
 mod objects;
+mod origin;
+mod origin_listing;
+mod outbox_index;
+mod outbox_rows;
+mod outbox_state;
 mod pack;
 mod pack_state;
 mod pagination;
@@ -44,17 +54,20 @@ mod quotas;
 mod records;
 mod reencode;
 mod reencode_backlog;
+mod replicas;
 mod rotation;
 mod row_keys;
 mod rows;
 mod segments;
 mod service;
+mod site_access;
 mod start;
 mod uploads;
 mod usage;
 mod values;
 mod version_name;
 mod versions;
+mod write_context;
 mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
@@ -62,6 +75,10 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};
 pub use condition::{ExpectedAttributes, WriteCondition};
 pub use contents::BucketContents;
+pub use delivery_state::{DeliveryState, ReplicationStatus};
+pub use dispatch::{
+    BacklogLimit, BacklogReport, Delivery, DeliveryError, DeliveryRequest, PendingKey,
+};
 pub use encryption::{Encryption, MasterKeyRef, NewEncryption};
 pub use encryption_error::{EncryptionError, KmsError};
 pub use error::CatalogError;
@@ -81,30 +98,46 @@ pub use objects::{
 pub use objects::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
 };
+pub use origin::{
+    Origin, OriginEntry, OriginObject, OriginPage, OriginQuery, OriginRead, OriginReader, import_of,
+};
+pub use origin_listing::{ImportComparison, ImportState};
+pub use outbox_state::{OverflowPolicy, SubscriptionBacklog, TargetBacklog};
 pub use pack_state::{PackSettings, PackingStatus};
 pub use records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };
+pub use replicas::{ReplicaRights, ReplicaSender};
 pub use rotation::{KeyCensus, KeyRotation, RetireError, RewrapResult, WhenInUse};
+pub use rows::{ChangeSummary, PendingChange};
 pub use service::{Catalog, CatalogLimits};
+pub use site_access::PurgeCursor;
 pub use start::CatalogParts;
 pub use uploads::{
     CompletedPart, CompletionRequest, ExpectedChecksum, ListParts, ListUploads, NewPart, PartsPage,
     Uploads, UploadsPage,
 };
 pub use values::{
-    KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvStore, KvValueRead,
-    KvWriteReceipt, kv_after_prefix, kv_context_scope,
+    KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX, KV_VALUE_MAX, KvBase, KvBodyPermit, KvChange,
+    KvConditions, KvData, KvEntry, KvItem, KvPage, KvRead, KvScan, KvState, KvStore, KvTag, KvTags,
+    KvType, KvValueRead, KvWrite, KvWriteError, KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
 pub use version_name::{InvalidVersionId, VersionId, VersionName};
 pub use versions::{
     ChangeLock, DeletionRequest, DeletionResult, ListVersions, ListedVersion, VersionEntry,
     VersionsPage,
 };
+pub use write_context::{Requester, WriteContext};
 pub use write_hook::CatalogWriteHook;
 
 pub(crate) use key_generation::vault_key_version;
-pub(crate) use values::PartialRead;
+pub(crate) use kms_attributes::{is_managed_key_id, key_name_of_id};
+pub(crate) use replicas::{
+    DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves, OutgoingReplica,
+    ReplicaChange, ReplicaData, ReplicaError, ReplicaOutcome, StagedReplica, VersionCoordinate,
+    VersionDigest, VersionStatus, is_staging_upload,
+};
+pub(crate) use values::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 
 #[doc(hidden)]
 pub use crate::aliases::catalog::*;

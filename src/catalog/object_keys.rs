@@ -65,6 +65,8 @@ impl Catalog {
             kept_by: master_key_ref,
             wrapped,
             salts: Vec::new(),
+            sizes: Vec::new(),
+            bound_to: None,
             kms: None,
             data_key: Some(data_key),
         })
@@ -88,6 +90,8 @@ impl Catalog {
             kept_by: master_key_ref,
             wrapped,
             salts: Vec::new(),
+            sizes: Vec::new(),
+            bound_to: None,
             kms: None,
             data_key: None,
         })
@@ -194,7 +198,11 @@ impl Catalog {
                 self.kms().decrypt_intermediate_key(name, encrypted).await?
             }
         };
-        let data_key = secret.unwrap_key(&encryption.wrapped, &associated_data(bucket, key));
+        let subject = match &encryption.bound_to {
+            Some(original) => [&original.as_bytes()[..], key.as_bytes()].concat(),
+            None => associated_data(bucket, key),
+        };
+        let data_key = secret.unwrap_key(&encryption.wrapped, &subject);
         let data_key = data_key.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
         if let Some(kms) = &encryption.kms {
             kms.verify(&data_key)?;

@@ -14,6 +14,7 @@ use crate::registry::BucketRecord;
 use crate::replication::{NewRow, ReadDetail, RowToChange, ServiceLevel, WriteReceipt, era_of};
 use crate::types::Key;
 
+use super::change_recorder::Effect;
 use super::error::CatalogError;
 use super::records::ObjectRecord;
 use super::row_keys::object_row;
@@ -48,6 +49,36 @@ pub(super) struct RecordUpdate {
     pub(super) written: Option<HybridTime>,
     /// The versioning state, in a versioned bucket.
     pub(super) version_state: Option<VersionState>,
+    /// The meaning of the update for subscribers.
+    pub(super) effect: Effect,
+}
+
+impl RecordUpdate {
+    /// Returns an update that keeps the data of the current object and replaces its metadata.
+    pub(super) fn of_metadata(object: StoredObject, inline: &Bytes) -> Self {
+        let (object, inline) = (Some(object), inline.clone());
+        Self { object, inline, effect: Effect::Metadata, ..Self::default() }
+    }
+
+    /// Returns an update that keeps the current version, or the tombstone, as it is.
+    pub(super) fn unchanged(current: Option<&ObjectRow>, inline: &Bytes) -> Self {
+        let Some((row, state)) = current.and_then(|row| Some((row, VersionState::of(row)?))) else {
+            return Self::default();
+        };
+        Self {
+            object: row.object.clone(),
+            inline: inline.clone(),
+            written: Some(row.written()),
+            version_state: Some(state),
+            effect: Effect::Metadata,
+        }
+    }
+
+    /// Returns the new row, without an outbox. `blank` is a tombstone of the same bucket.
+    pub(super) fn into_row(self, blank: &ObjectRow) -> NewRow<ObjectRow> {
+        let Self { object, inline, written, version_state, .. } = self;
+        NewRow { record: ObjectRow { object, written, version_state, ..blank.clone() }, inline }
+    }
 }
 
 /// A function that computes a new object record from the current record and its inline data, or
@@ -80,6 +111,11 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        if bucket.settings.records_changes()
+            || self.context.as_ref().is_some_and(|it| it.is_replica())
+        {
+            return Box::pin(self.update_subscribed_row(bucket, key, update, started_at)).await;
+        }
         let empty = ObjectRow::tombstone(bucket.id, bucket.epoch);
         let subject = RowToChange {
             row: &object_row(bucket, key),
@@ -91,11 +127,7 @@ impl Catalog {
             keeps_base: bucket.is_versioned(),
         };
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
-            let RecordUpdate { object, inline, written, version_state } = update(current, inline)?;
-            Ok(NewRow {
-                record: ObjectRow { object, written, version_state, ..empty.clone() },
-                inline,
-            })
+            Ok(update(current, inline)?.into_row(&empty))
         };
         PutReceipt::of(&self.update_row(subject, update).await?, key)
     }

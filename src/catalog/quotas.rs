@@ -247,13 +247,29 @@ impl Catalog {
         }
     }
 
+    /// Returns a bucket's usage from counts that may be a few seconds old, and whether every shard
+    /// was counted.
+    pub(crate) async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
+        let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
+        let is_complete = responses.iter().all(|(_, counted)| counted.is_some());
+        let usage = responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum();
+        (usage, is_complete)
+    }
+
     /// Returns the number and total size of a bucket's objects. Shards whose replica does not
     /// respond are omitted.
     pub async fn amount_in(&self, bucket: &Arc<BucketRecord>) -> StorageAmount {
         self.usage_of(bucket).await.objects
     }
 
-    /// Returns the usage of a bucket's objects and open uploads. Shards whose replica does not
+    /// Returns the part of a bucket's usage that belongs to the key-value API, with the number of
+    /// keys as the number of objects. Shards whose replica does not respond are omitted.
+    pub async fn value_usage_of(&self, bucket: &Arc<BucketRecord>) -> StorageAmount {
+        let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
+        responses.into_iter().filter_map(|(_, counted)| Some(counted?.values)).sum()
+    }
+
+    /// Returns the usage of a bucket's objects, values and open uploads. Shards whose replica does not
     /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
         let responses = self.query_usage(std::slice::from_ref(bucket), Duration::ZERO).await;

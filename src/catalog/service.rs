@@ -1,6 +1,6 @@
 //! The [`Catalog`] type, and the row reads, writes and Paxos updates that its operations share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::blob::Blobs;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, deadline_in, probe};
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::{
@@ -23,10 +24,13 @@ use super::error::CatalogError;
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
+use super::origin::Origin;
+use super::outbox_state::OutboxState;
 use super::pack_state::PackState;
 use super::quota_ledger::QuotaLedgers;
 use super::reencode_backlog::ReencodeBacklog;
 use super::usage::UsageCache;
+use super::write_context::WriteContext;
 
 /// The longest random backoff, in milliseconds, before an operation that lost a race is retried.
 const BACKOFF_MILLIS_MAX: u64 = 40;
@@ -89,6 +93,11 @@ pub struct Catalog {
     pub(super) quotas: Arc<QuotaLedgers>,
     pub(super) kms_keys: Arc<KmsKeyCache>,
     pub(super) key_fences: Arc<KeyFences>,
+    pub(super) outbox: Arc<OutboxState>,
+    /// The access to the origins of imports.
+    pub(super) origin: Arc<OnceLock<Weak<dyn Origin>>>,
+    /// The circumstances of the writes through this handle, if the caller has described them.
+    pub(super) context: Option<Arc<WriteContext>>,
 }
 
 /// The replication factor and the consistency level of a row operation.
@@ -153,7 +162,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if too few replicas respond. Returns
     /// [`CatalogError::BucketChanging`], without changing anything, if the row is an object record
-    /// and the bucket's versioning state has changed.
+    /// and the bucket has changed its versioning state or gained a subscription.
     pub(super) async fn write_current<R: Record>(
         &self,
         bucket: &BucketRecord,
@@ -171,8 +180,15 @@ impl Catalog {
             Err(ReplicationError::StaleBucket) => {
                 probe::sometimes("a write finds that the bucket changed");
                 let fresh = self.registry.refresh_bucket(bucket).await?;
-                if row.table == TableId::Objects && fresh.versioning != bucket.versioning {
+                let is_subscribed = fresh.settings.records_changes()
+                    && !is_planted(Mutation::BlindWriteWhenSubscribed);
+                if row.table == TableId::Objects
+                    && (fresh.versioning != bucket.versioning || is_subscribed)
+                {
                     return Err(CatalogError::BucketChanging);
+                }
+                if row.table == TableId::Uploads {
+                    super::site_access::check_client_write(&fresh)?;
                 }
                 Ok(self.coordinator.write(row, write(&fresh)?).await?)
             }

@@ -79,6 +79,9 @@ impl Catalog {
             quotas: Arc::default(),
             kms_keys: Arc::default(),
             key_fences: Arc::clone(&write_hook.key_fences),
+            outbox: Arc::clone(&write_hook.outbox),
+            origin: Arc::default(),
+            context: None,
         }
     }
 
@@ -152,6 +155,10 @@ impl Catalog {
                 let extents = self.garbage_collector().local_references(queries).await;
                 Ok(CatalogReply::References { extents })
             }
+            request @ (CatalogRequest::Backlogs { .. }
+            | CatalogRequest::PendingKeys { .. }
+            | CatalogRequest::OverdueRows { .. }) => self.serve_outbox_request(request).await,
+            CatalogRequest::LastKeys(query) => self.local_last_keys(query).await,
             CatalogRequest::Lost { routing, sort } => {
                 self.local_lost_writes(routing, sort).map(|lost| CatalogReply::Lost { lost })
             }

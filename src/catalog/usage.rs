@@ -138,6 +138,9 @@ pub(super) struct ShardUsage {
     /// Older nodes do not count uploads.
     #[serde(default)]
     pub(super) open_uploads: OpenUploads,
+    /// The part of `amount` that belongs to the key-value API. Older nodes do not count it.
+    #[serde(default)]
+    pub(super) values: StorageAmount,
     /// The age of the count when the request arrived, or zero if the count started later. The
     /// gateway adds its writes of that period to the count, so a greater age counts them twice.
     pub(super) age_millis: u64,
@@ -153,6 +156,7 @@ impl ShardUsage {
 #[derive(Clone, Copy)]
 struct CachedCount {
     usage: Usage,
+    values: StorageAmount,
     started_at: Monotonic,
     duration: Duration,
 }
@@ -263,7 +267,12 @@ impl UsageCache {
             let age = received_at.since(count.started_at).as_millis();
             let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
             let Usage { objects, open_uploads } = count.usage;
-            CountResult::Counted(ShardUsage { amount: objects, open_uploads, age_millis })
+            CountResult::Counted(ShardUsage {
+                amount: objects,
+                open_uploads,
+                values: count.values,
+                age_millis,
+            })
         };
         slots.iter().map(result).collect()
     }
@@ -298,19 +307,21 @@ impl CountSlot {
             return Ok(());
         }
         let segment = keys.segment(&*coordinator.layout()?);
-        let usage = count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
+        let (usage, values) =
+            count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
         if keys.are_local(coordinator) {
             let duration = clock.monotonic().since(started_at);
-            *self.last.lock() = Some(CachedCount { usage, started_at, duration });
+            *self.last.lock() = Some(CachedCount { usage, values, started_at, duration });
         }
         Ok(())
     }
 }
 
+/// Returns the usage of a segment, and the part of it that belongs to the key-value API.
 async fn count_rows(
     coordinator: &Coordinator,
     segment: &ShardSegment,
-) -> Result<Usage, StoreError> {
+) -> Result<(Usage, StorageAmount), StoreError> {
     let replica = coordinator.replica();
     // Count uploads first, so that an upload that completes during the count is counted twice
     // instead of being missed.
@@ -323,5 +334,12 @@ async fn count_rows(
         let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| *sum += count(record);
         objects += replica.fold_segment(table, segment, add).await?;
     }
-    Ok(Usage { objects, open_uploads: uploads.total })
+    let (mut values, now) = (StorageAmount::default(), coordinator.site().time_of_day());
+    for table in [TableId::Kv, TableId::Registers] {
+        let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| {
+            *sum += super::values::usage_of_row(table, record, now);
+        };
+        values += replica.fold_segment(table, segment, add).await?;
+    }
+    Ok((Usage { objects: objects + values, open_uploads: uploads.total }, values))
 }

@@ -44,7 +44,7 @@ impl VersionName {
 }
 
 /// The version ID that clients use (`x-amz-version-id`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VersionId {
     /// The `null` version, written while versioning was disabled or suspended. A key has at most
     /// one.

@@ -6,25 +6,29 @@ use std::sync::Arc;
 
 use crate::codec::decode_format;
 use crate::registry::RegistryCache;
-use crate::replication::{Change, DataPresence, NodeContext, ReplicationError, TableId, WriteHook};
+use crate::replication::{
+    Change, DataPresence, NodeContext, ReplicationError, RowKey, TableId, WriteHook,
+};
 use crate::store::{Batch, Rows};
 
 use super::gc::queue_garbage;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
+use super::outbox_state::{OutboxState, unindex};
 use super::pack_state::PackState;
 use super::reencode_backlog::ReencodeBacklog;
 use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
 
 /// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
-/// writes, and rejects new references to a key generation that is being retired.
+/// writes, indexes pending changes, and rejects new references to a key generation that is being retired.
 pub struct CatalogWriteHook {
     context: Arc<NodeContext>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<ReencodeBacklog>,
     pub(super) packing: Arc<PackState>,
+    pub(super) outbox: Arc<OutboxState>,
 }
 
 impl CatalogWriteHook {
@@ -39,6 +43,7 @@ impl CatalogWriteHook {
             key_fences: Arc::default(),
             backlog: Arc::default(),
             packing: Arc::default(),
+            outbox: Arc::default(),
         })
     }
 
@@ -61,9 +66,11 @@ impl WriteHook for CatalogWriteHook {
     ) -> Result<DataPresence, ReplicationError> {
         check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
+            super::values::index_expiry(change, batch);
             return Ok(DataPresence::All);
         }
         queue_garbage(change, self.context.date(), batch)?;
+        self.outbox.index_change(change, batch);
         if change.row.table == TableId::Objects {
             let incoming = decode_format::<ObjectRow>(change.incoming)?;
             if let Some(object) = &incoming.object {
@@ -77,6 +84,10 @@ impl WriteHook for CatalogWriteHook {
             self.backlog.record_part(&change.row.routing, &body);
         }
         Ok(DataPresence::All)
+    }
+
+    fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
+        unindex(row, record, batch);
     }
 }
 

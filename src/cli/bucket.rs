@@ -3,8 +3,8 @@
 use clap::Subcommand;
 
 use crate::admin::{
-    BucketDetails, BucketInfo, BucketReport, BucketSummary, CreateBucketRequest, OPERATOR_OWNER_ID,
-    SetBucketRequest,
+    BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary, CreateBucketRequest,
+    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
 };
 use crate::client::encode_component;
 use crate::registry::settings::{
@@ -16,6 +16,7 @@ use crate::types::{ByteCount, counted};
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::key::format_rights;
+use super::placement::{self, PlacementArgs, SwitchArgs};
 use super::rate_limits::{RateLimitArgs, format_cell};
 use super::report::Report;
 use super::table::{Table, format_time};
@@ -47,7 +48,7 @@ pub(super) enum BucketCommand {
         /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, default storage class, quota or rate limits
+    /// Change a bucket's consistency level, default storage class, quota, rate limits or sites
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
         /// Bucket name
@@ -63,7 +64,32 @@ pub(super) enum BucketCommand {
         quota: QuotaArgs,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
+        #[command(flatten)]
+        sites: PlacementArgs,
     },
+    /// Move a bucket to another site while clients keep using it
+    ///
+    /// The command copies the objects, pauses writes briefly, and changes the home. The former home
+    /// then deletes its data. Run the command again to resume an interrupted move.
+    Move {
+        /// Bucket name
+        name: String,
+        /// Site that becomes the home
+        #[arg(long, value_name = "SITE")]
+        to: String,
+        #[command(flatten)]
+        options: SwitchArgs,
+    },
+    /// Transfer a bucket to another account; the previous owner loses its access
+    SetOwner {
+        /// Bucket name
+        name: String,
+        /// Access key ID of the credential whose account will own the bucket
+        #[arg(value_name = "KEYID")]
+        owner: String,
+    },
+    /// Import a bucket from another S3 endpoint while clients already use it
+    Import(super::bucket_import::ImportArgs),
     /// Delete an empty bucket
     Delete {
         /// Bucket name
@@ -145,19 +171,23 @@ pub(super) async fn run(
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
-            let report: BucketReport = admin.get(&path(&name)).await?;
-            Report::formatted(output, &report, |report| {
-                let BucketReport { details, rate_limits, logging, website } = report;
-                let BucketDetails { bucket, redundancy } = details;
-                let survival =
-                    redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
-                let logging = logging.as_ref().map(render_logging).unwrap_or_default();
-                let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
-                let settings = logging + &website.unwrap_or_default();
-                render_bucket(bucket, rate_limits) + &settings + &survival.unwrap_or_default()
-            })
+            let overview: BucketOverview = admin.get(&path(&name)).await?;
+            let report =
+                Report::formatted(output, &overview, |BucketOverview { report, values }| {
+                    let BucketReport { details, rate_limits, logging, website } = report;
+                    let BucketDetails { bucket, redundancy } = details;
+                    let survival =
+                        redundancy.as_ref().map(|it| super::redundancy::render(it, bucket.n));
+                    let logging = logging.as_ref().map(render_logging).unwrap_or_default();
+                    let website = website.as_ref().map(|it| format!("  {:<13} {it}\n", "Website"));
+                    let settings = logging + &website.unwrap_or_default();
+                    render_details(bucket, rate_limits, *values)
+                        + &settings
+                        + &survival.unwrap_or_default()
+                })?;
+            placement::append(report, output, placement::placement_of(admin, &name).await)
         }
-        BucketCommand::Set { name, level, class, quota, rate_limits } => {
+        BucketCommand::Set { name, level, class, quota, rate_limits, sites } => {
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
             let change = rate_limits.change()?;
@@ -166,7 +196,20 @@ pub(super) async fn run(
                 summary = admin.patch(&format!("{}/rate-limits", path(&name)), &change).await?;
             }
             let render = if level.is_some() { render_level_change } else { render_bucket };
-            Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))
+            let report =
+                Report::formatted(output, &summary, |it| render(&it.bucket, &it.rate_limits))?;
+            placement::append(report, output, sites.apply(admin, &name).await?)
+        }
+        BucketCommand::Move { name, to, options } => {
+            Box::pin(placement::move_bucket(admin, (&name, &to), &options, output)).await
+        }
+        BucketCommand::SetOwner { name, owner } => {
+            let request = SetOwnerRequest { access_key_id: owner };
+            let report: OwnerReport = admin.post(&(path(&name) + "/owner"), &request).await?;
+            Report::formatted(output, &report, render_owner)
+        }
+        BucketCommand::Import(args) => {
+            Box::pin(super::bucket_import::run(admin, args, output)).await
         }
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
@@ -179,6 +222,12 @@ pub(super) async fn run(
 
 fn path(name: &str) -> String {
     format!("/v1/buckets/{}", encode_component(name))
+}
+
+fn render_owner(report: &OwnerReport) -> String {
+    let OwnerReport { bucket, owner_name, warnings, .. } = report;
+    let warnings: String = warnings.iter().map(|it| format!("Warning: {it}.\n")).collect();
+    format!("Bucket {bucket} now belongs to {}.\n{warnings}", owner_name.escape_debug())
 }
 
 fn render_buckets(buckets: &[BucketSummary]) -> String {
@@ -221,6 +270,27 @@ const fn describe_kv_mode(kv: KvMode) -> &'static str {
 
 /// Renders the details of one bucket.
 pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> String {
+    render_details(bucket, rate_limits, None)
+}
+
+/// Renders the usage of a bucket. `values` is the part of it that belongs to the key-value API.
+fn render_usage(total: StorageAmount, values: Option<StorageAmount>) -> String {
+    let values = values.unwrap_or_default();
+    let line = |name: &str, StorageAmount { bytes, objects }, unit: &str| {
+        format!("  {name:<13} {} in {}\n", ByteCount(bytes), counted(objects, unit))
+    };
+    match (values.objects, total - values) {
+        (0, _) => line("Usage", total, "object"),
+        (_, StorageAmount { objects: 0, .. }) => line("Usage", values, "key"),
+        (_, objects) => line("Usage", objects, "object") + &line("KV usage", values, "key"),
+    }
+}
+
+fn render_details(
+    bucket: &BucketInfo,
+    rate_limits: &RateLimits,
+    values: Option<StorageAmount>,
+) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
         ("Guarantees", bucket.label.clone()),
@@ -245,9 +315,7 @@ pub(super) fn render_bucket(bucket: &BucketInfo, rate_limits: &RateLimits) -> St
         ("ID", bucket.id.to_string()),
     ];
     let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
-    let usage = bucket.holds.map_or_else(String::new, |StorageAmount { bytes, objects }| {
-        format!("  {:<13} {} in {}\n", "Usage", ByteCount(bytes), counted(objects, "object"))
-    });
+    let usage = bucket.holds.map_or_else(String::new, |total| render_usage(total, values));
     let uploads =
         bucket.open_uploads.filter(|open| open.uploads > 0).map_or_else(String::new, |open| {
             let bytes = ByteCount(open.bytes);

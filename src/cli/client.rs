@@ -84,6 +84,14 @@ impl AdminClient {
         self.request_body(Method::DELETE, path, Bytes::new()).await.map(drop)
     }
 
+    /// Sends a DELETE request to `path` and parses the JSON response.
+    pub(super) async fn delete_with_response<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> anyhow::Result<T> {
+        self.parse_response(self.request_body(Method::DELETE, path, Bytes::new()).await?)
+    }
+
     /// Runs the health check at `path`. If the check fails, the error gives the reason.
     pub(super) async fn probe(&self, path: &str) -> anyhow::Result<()> {
         let response = self.send(Method::GET, path, Bytes::new()).await?;

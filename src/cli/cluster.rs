@@ -1,4 +1,5 @@
-//! The `quorate cluster` command, which initializes a new cluster.
+//! The `quorate cluster` command, which initializes a new cluster, and exports or imports its
+//! registry.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -12,10 +13,13 @@ use crate::membership::Liveness;
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::export;
 use super::report::Report;
 
 /// Interval between status polls while the cluster is being initialized.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Response timeout of an export or import. An import commits each entry separately.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1800);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ClusterCommand {
@@ -30,6 +34,15 @@ pub(super) enum ClusterCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 60)]
         wait: u32,
     },
+    /// Save the buckets, settings, identities, targets and encryption keys to one encrypted file
+    ///
+    /// The file contains no objects. All nodes keep running.
+    Export(export::ExportArgs),
+    /// Restore the buckets, settings, identities, targets and encryption keys of an export
+    ///
+    /// The command deletes nothing, and running it again is harmless. It changes nothing if entries
+    /// of this cluster differ from the export, unless you choose --overwrite or --keep-existing.
+    Import(export::ImportArgs),
 }
 
 /// Runs `quorate cluster`.
@@ -38,7 +51,11 @@ pub(super) async fn run(
     command: ClusterCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let ClusterCommand::Init { expect, wait } = command;
+    let (expect, wait) = match command {
+        ClusterCommand::Init { expect, wait } => (expect, wait),
+        ClusterCommand::Export(args) => return export::export(admin, args, output).await,
+        ClusterCommand::Import(args) => return export::import(admin, args, output).await,
+    };
     let request = InitRequest { expect, wait_seconds: wait };
     let report: InitReport = tokio::select! {
         report = admin.post("/v1/cluster/init", &request) => report?,
@@ -82,7 +99,7 @@ fn waiting_line(status: &ClusterStatus, expected: u32) -> Option<String> {
 }
 
 pub(super) fn request_timeout(command: &ClusterCommand) -> Duration {
-    let ClusterCommand::Init { wait, .. } = command;
+    let ClusterCommand::Init { wait, .. } = command else { return TRANSFER_TIMEOUT };
     // The nodes need extra time to sync the layout to disk after they have discovered each other.
     Duration::from_secs(u64::from(*wait) + 30)
 }

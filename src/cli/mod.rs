@@ -11,6 +11,7 @@
 
 mod bench;
 mod bucket;
+mod bucket_import;
 mod cancel;
 mod check;
 mod client;
@@ -20,6 +21,7 @@ mod config_source;
 mod disk;
 mod encryption;
 mod endpoints;
+mod export;
 mod health;
 mod hints;
 mod iam_import;
@@ -34,17 +36,22 @@ mod minio;
 mod node;
 mod object;
 mod object_list;
+mod placement;
+mod placement_output;
 mod rate_limits;
 mod redundancy;
 mod reencoding;
 mod repair;
+mod replication;
 mod report;
 mod ring;
 mod secret;
 mod server;
 mod signing;
+mod site;
 mod status;
 mod table;
+mod target;
 mod transfers;
 mod value_parsers;
 mod workers;
@@ -137,7 +144,7 @@ enum Command {
     ///
     /// To load them into the current shell, run: eval "$(quorate env)"
     Env(ConfigSource),
-    /// Initialize a new cluster
+    /// Initialize a new cluster, or export or import its buckets, settings, identities and keys
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Show cluster health and the state of each node (exit code 3 for a warning, 4 if critical)
@@ -164,6 +171,12 @@ enum Command {
     /// Create, list, show, configure or delete buckets
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Show, verify or resync the replication of buckets to other S3 endpoints
+    #[command(subcommand)]
+    Replication(replication::ReplicationCommand),
+    /// Manage the webhooks, brokers and S3 endpoints that receive events and replicas
+    #[command(subcommand)]
+    Target(target::TargetCommand),
     /// Inspect objects, or list degraded and lost objects
     #[command(subcommand)]
     Object(object::ObjectCommand),
@@ -180,6 +193,9 @@ enum Command {
     /// Configure encryption at rest and manage encryption keys
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// Manage sites, which are clusters that share buckets, identities and settings
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Rotate the cluster secret
     #[command(subcommand)]
     Secret(secret::SecretCommand),
@@ -192,7 +208,7 @@ enum Command {
     /// Validate configuration files
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Benchmark the throughput and latency of any S3 endpoint
+    /// Benchmark the throughput and latency of any S3 endpoint or of the key-value API
     Bench(bench::BenchArgs),
     /// Test the consistency guarantees of any S3 endpoint (exit code 1 if a test fails)
     #[command(subcommand)]
@@ -269,12 +285,15 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Workers => workers::run(&admin()?, output).await,
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
+        Command::Replication(command) => replication::run(&admin()?, command, output).await,
+        Command::Target(command) => Box::pin(target::run(&admin()?, command, output)).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
         Command::Identity(command) => identity::run(&admin()?, command, output).await,
         Command::ImportIam(args) => iam_import::run(&admin()?, args, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
+        Command::Site(command) => Box::pin(site::run(admin()?, command, output)).await,
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
         Command::Kv(command) => Box::pin(kv::run(command, output)).await,

@@ -12,7 +12,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::env::{BulkThreads, Tasks};
 use crate::node::config::{
-    Config, FilelessMode, GeneratedSettings, Log, LogFormat, RootCredential,
+    Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
     ignored_minio_variables,
 };
 use crate::node::{EmptyDirectory, ServeOptions};
@@ -100,6 +100,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
         with_secrets: args.minio.allow_banner()
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
+    let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,
@@ -112,7 +113,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(crate::node::serve(options)) => result?,
+        result = Box::pin(crate::node::serve_with_webhooks(options, webhooks)) => result?,
         failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}
@@ -121,7 +122,11 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
 }
 
 fn start_logging(log: &Log) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(&log.filter)
+    // These clients log each retry while a broker is down. The target's last error has the cause.
+    let brokers = ["async_nats", "lapin", "rskafka"].into_iter();
+    let muted =
+        brokers.filter(|name| !log.filter.contains(name)).map(|name| format!("{name}=off,"));
+    let filter = EnvFilter::try_new(muted.collect::<String>() + &log.filter)
         .with_context(|| format!("log.filter: '{}' is not a valid filter", log.filter))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

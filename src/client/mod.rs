@@ -11,7 +11,9 @@
 
 mod condition;
 mod endpoint;
+pub mod outbound;
 mod response;
+pub mod s3;
 mod trust;
 
 use std::error::Error;

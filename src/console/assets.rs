@@ -15,9 +15,16 @@ const PAGE_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self';
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types xml";
 
 /// Content Security Policy of the preview frame. The frame has an opaque origin, so it cannot read
-/// the session, and it has no network access.
+/// the session. It can load only the console's files, and recordings from the same node.
 const SANDBOX_CSP: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
-    style-src 'self'; img-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+    style-src 'self'; img-src blob:; media-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'self'";
+
+/// Content Security Policy of the frame around a PDF preview. Browsers do not show PDF files in
+/// sandboxed frames, so this frame embeds a `data:` document, which has an opaque origin and
+/// inherits this policy. Only that inner document receives the file.
+const PDF_CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    frame-src data: blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 struct Asset {
     name: &'static str,
@@ -31,6 +38,7 @@ macro_rules! assets {
 }
 
 const ASSETS: &[Asset] = assets![
+    "access.js",
     "api.js",
     "bucket.js",
     "buckets.js",
@@ -42,27 +50,37 @@ const ASSETS: &[Asset] = assets![
     "credentials.js",
     "deletion.js",
     "dialog.js",
+    "disks.js",
     "documents.js",
     "dom.js",
     "editor.js",
+    "encryption.js",
     "format.js",
     "frame.js",
     "groups.js",
     "healing.js",
     "icon.svg",
     "identity.js",
+    "imports.js",
     "index.html",
     "integrity.js",
+    "kv.js",
     "layout.js",
     "main.js",
+    "notifications.js",
+    "object-actions.js",
     "object.js",
     "objects.js",
     "overview.js",
+    "pdf.html",
+    "pdf.js",
+    "placements.js",
     "plots.js",
     "policies.js",
     "preview.js",
     "rate-limits.js",
     "repair.js",
+    "replication.js",
     "ring-picture.js",
     "ring.js",
     "roles.js",
@@ -74,10 +92,14 @@ const ASSETS: &[Asset] = assets![
     "settings.js",
     "sign-in.js",
     "single-sign-on.js",
+    "sites.js",
+    "targets.js",
     "temporary-credentials.js",
     "upload.js",
     "uploads.js",
     "users.js",
+    "value.js",
+    "values.js",
     "widgets.js",
     "xml.js",
 ];
@@ -104,9 +126,14 @@ pub(super) async fn serve(uri: Uri, headers: HeaderMap) -> Result<Response, Cons
     let name = name.unwrap_or("index.html");
     let asset = ASSETS.iter().find(|asset| asset.name == name);
     let asset = asset.ok_or_else(|| ConsoleError::PathNotFound(uri.path().to_owned()))?;
+    let policy = match name {
+        "sandbox.html" => SANDBOX_CSP,
+        "pdf.html" => PDF_CSP,
+        _ => PAGE_CSP,
+    };
     let response_headers = [
         ("content-type", content_type(name)),
-        ("content-security-policy", if name == "sandbox.html" { SANDBOX_CSP } else { PAGE_CSP }),
+        ("content-security-policy", policy),
         ("cache-control", "no-cache"),
         ("etag", ASSETS_ETAG.as_str()),
     ];
@@ -134,7 +161,7 @@ mod tests {
 
     #[test]
     fn assets_are_small_and_have_header_comments() {
-        assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 300_000);
+        assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 500_000);
         for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".js")) {
             assert!(asset.text.starts_with("// "), "{}", asset.name);
             assert!(asset.text.lines().count() <= 600, "{}", asset.name);

@@ -4,14 +4,17 @@
 //! The console has its own listing because S3's ListBuckets returns only the buckets that a
 //! credential owns, and omits the consistency level and quota.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
+use axum::extract::rejection::JsonRejection;
 use axum::extract::{Path, State};
+use futures_util::future::join_all;
 use serde::Serialize;
 
 use crate::registry::settings::{
-    OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
+    KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
 };
 use crate::registry::{BucketRecord, Registry, Versioning};
 use crate::replication::Level;
@@ -20,6 +23,9 @@ use super::error::ConsoleError;
 use super::frontend::ConsoleState;
 use super::rights::{Permissions, account_rights};
 use super::sessions::{Principal, SessionKey};
+
+/// Maximum number of buckets in one request for usage.
+const USAGE_BUCKETS_MAX: usize = 20;
 
 /// A bucket as presented to a session.
 #[derive(Serialize)]
@@ -31,6 +37,7 @@ pub(super) struct BucketView {
     /// Effective replication factor. It is less than `n` if the cluster has too few storage nodes.
     replicas: u8,
     class: StorageClass,
+    kv: KvMode,
     /// The S3 versioning status, or `None` if versioning was never enabled.
     versioning: Option<&'static str>,
     is_locked: bool,
@@ -107,6 +114,7 @@ impl ConsoleState {
             n: bucket.n,
             replicas: self.config.catalog.replicas_of(bucket),
             class: bucket.settings.class,
+            kv: bucket.settings.kv,
             versioning: match bucket.versioning {
                 Versioning::Never => None,
                 Versioning::Enabled => Some("Enabled"),
@@ -151,4 +159,36 @@ pub(super) async fn get_bucket(
     let usage = if may_see_usage { Some(catalog.usage_of(&bucket).await) } else { None };
     let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
     Ok(Json(BucketView { holds, open_uploads, ..view }))
+}
+
+/// The usage of one bucket in the bucket list.
+#[derive(Serialize)]
+pub(super) struct UsageView {
+    holds: StorageAmount,
+    /// Whether every shard was counted. Otherwise the amounts are lower bounds.
+    is_complete: bool,
+}
+
+/// Returns the usage of the named buckets, and omits those whose usage the session may not see.
+/// Counting can be slow, so the application requests it after it has shown the list.
+pub(super) async fn usage(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
+    names: Result<Json<Vec<String>>, JsonRejection>,
+) -> Result<Json<BTreeMap<String, UsageView>>, ConsoleError> {
+    let Json(names) = names.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    if names.len() > USAGE_BUCKETS_MAX {
+        let message = format!("request the usage of at most {USAGE_BUCKETS_MAX} buckets at once");
+        return Err(ConsoleError::Invalid(message));
+    }
+    shared.check_ready()?;
+    let (catalog, permissions) = (&shared.config.catalog, shared.permissions(&principal)?);
+    let mut buckets: Vec<_> =
+        names.iter().filter_map(|it| catalog.directory().bucket(it)).collect();
+    buckets.retain(|bucket| permissions.as_ref().is_none_or(|it| it.may_see_usage(bucket)));
+    let counts = buckets.into_iter().map(|bucket| async move {
+        let (usage, is_complete) = catalog.recent_usage_of(&bucket).await;
+        (bucket.name.to_string(), UsageView { holds: usage.objects, is_complete })
+    });
+    Ok(Json(join_all(counts).await.into_iter().collect()))
 }

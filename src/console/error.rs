@@ -25,6 +25,12 @@ pub(super) enum ConsoleError {
         "cannot access the objects in bucket '{0}' because no access key has permissions on it"
     )]
     NoCredential(String),
+    #[error("you do not have permission to list the folder '{0}'")]
+    ListingDenied(String),
+    #[error("this download link has expired or was already used; start the download again")]
+    NoTicket,
+    #[error("too many archives are being downloaded; wait until one of them has finished")]
+    TooManyArchives,
     #[error("{0}")]
     Invalid(String),
     #[error("console path {0} not found")]
@@ -37,8 +43,11 @@ impl ConsoleError {
     const fn status(&self) -> StatusCode {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => StatusCode::UNAUTHORIZED,
-            Self::OperatorRequired | Self::SignOnDenied(_) => StatusCode::FORBIDDEN,
-            Self::NoBucket(_) | Self::PathNotFound(_) => StatusCode::NOT_FOUND,
+            Self::OperatorRequired | Self::SignOnDenied(_) | Self::ListingDenied(_) => {
+                StatusCode::FORBIDDEN
+            }
+            Self::NoBucket(_) | Self::PathNotFound(_) | Self::NoTicket => StatusCode::NOT_FOUND,
+            Self::TooManyArchives => StatusCode::TOO_MANY_REQUESTS,
             Self::NoCredential(_) => StatusCode::CONFLICT,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -48,8 +57,9 @@ impl ConsoleError {
     const fn code(&self) -> &'static str {
         match self {
             Self::NoSession | Self::WrongToken | Self::WrongCredential => "UNAUTHORIZED",
-            Self::OperatorRequired | Self::SignOnDenied(_) => "FORBIDDEN",
-            Self::NoBucket(_) | Self::PathNotFound(_) => "NOT_FOUND",
+            Self::OperatorRequired | Self::SignOnDenied(_) | Self::ListingDenied(_) => "FORBIDDEN",
+            Self::NoBucket(_) | Self::PathNotFound(_) | Self::NoTicket => "NOT_FOUND",
+            Self::TooManyArchives => "BUSY",
             Self::NoCredential(_) => "CONFLICT",
             Self::Invalid(_) => "INVALID",
             Self::Unavailable(_) => "UNAVAILABLE",

@@ -13,16 +13,17 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tower::ServiceExt as _;
 
-use crate::audit::{self, Api as AuditedApi};
+use crate::audit::{self, Api as AuditedApi, Recorder};
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
 use crate::federation::Federation;
 use crate::registry::iam::{Principal as KeyPrincipal, PrincipalError};
 
+use super::archives::{self, Archives};
 use super::error::ConsoleError;
-use super::proxy::Api;
+use super::proxy::{Api, KvApi};
 use super::sessions::{Principal, SecretHash, SessionKey, Sessions};
-use super::{assets, buckets, links, proxy, sign_on};
+use super::{assets, buckets, links, outage, proxy, sign_on};
 
 /// Base path of the application.
 const BASE_PATH: &str = "/console/";
@@ -64,7 +65,8 @@ pub struct ConsoleConfig {
 /// State shared by all request handlers.
 pub(super) struct ConsoleState {
     pub(super) config: ConsoleConfig,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
+    pub(super) archives: Archives,
 }
 
 /// HTTP service of the console. It is cheap to clone.
@@ -75,6 +77,7 @@ impl Console {
     /// Creates a console with no sessions.
     #[must_use]
     pub fn new(config: ConsoleConfig) -> Self {
+        let selection_limit = DefaultBodyLimit::max(archives::SELECTION_BYTES_MAX);
         let routes = Router::new()
             .route("/", get(|| async { Redirect::temporary(BASE_PATH) }))
             .route("/console", get(|| async { Redirect::temporary(BASE_PATH) }))
@@ -84,6 +87,10 @@ impl Console {
             .route("/console/api/buckets", get(buckets::list_buckets))
             .route("/console/api/buckets/{name}", get(buckets::get_bucket))
             .route("/console/api/links", post(links::create_link))
+            .route("/console/api/usage", post(buckets::usage))
+            .route("/console/api/archives", post(archives::create).layer(selection_limit))
+            .route("/console/archive/{ticket}", get(archives::download))
+            .route("/console/kv/{*path}", any(proxy::to_kv))
             .route("/console/admin/{*path}", any(proxy::to_admin))
             .route("/console/s3/{*path}", any(proxy::to_s3))
             .route("/console/download/{*path}", get(proxy::download))
@@ -93,7 +100,18 @@ impl Console {
             })
             .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .layer(map_response(add_security_headers));
-        Self(routes.with_state(Arc::new(ConsoleState { config, sessions: Sessions::default() })))
+        let (sessions, archives) = (Sessions::default(), Archives::default());
+        Self(routes.with_state(Arc::new(ConsoleState { config, sessions, archives })))
+    }
+
+    /// Enables the pages for key-value entries, which call `kv`.
+    pub(crate) fn with_kv(self, kv: Api) -> Self {
+        Self(self.0.layer(Extension(KvApi(kv))))
+    }
+
+    /// Records each S3 request for an archive as a separate audit event.
+    pub(crate) fn with_recorder(self, recorder: Recorder) -> Self {
+        Self(self.0.layer(Extension(recorder)))
     }
 
     /// Enables single sign-on, if `federation` has a client for the console.
@@ -134,7 +152,8 @@ async fn add_security_headers(mut response: Response) -> Response {
     response
 }
 
-fn token(headers: &HeaderMap) -> Option<&str> {
+/// Returns the session token of a request.
+pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
 }
 
@@ -187,10 +206,18 @@ struct SessionInfo {
 
 impl ConsoleState {
     /// Returns an error while this node's registry of buckets and credentials is not ready for
-    /// authorization decisions.
+    /// authorization decisions. The error omits the cause, because it can name other nodes.
     pub(super) fn check_ready(&self) -> Result<(), ConsoleError> {
         let reason = self.config.catalog.directory().unready();
-        reason.map_or(Ok(()), |reason| Err(ConsoleError::Unavailable(reason)))
+        reason.map_or(Ok(()), |_| Err(ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned())))
+    }
+
+    /// Records the user of a session in the audit event.
+    pub(super) fn note_principal(&self, principal: &Principal) {
+        match principal {
+            Principal::Operator => audit::operator(),
+            Principal::Key(key) => self.resolve(key).iter().for_each(|it| audit::principal(it)),
+        }
     }
 
     /// Returns the current principal of a session's key, or an error if the key no longer works.
@@ -297,12 +324,8 @@ async fn describe(
 async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
     audit::operation(AuditedApi::Console, "SignOut");
     if let Some(token) = token(&headers) {
-        match state.sessions.principal(token, state.config.clock.monotonic()) {
-            Some(Principal::Operator) => audit::operator(),
-            Some(Principal::Key(key)) => {
-                state.resolve(&key).iter().for_each(|it| audit::principal(it))
-            }
-            None => {}
+        if let Some(principal) = state.sessions.principal(token, state.config.clock.monotonic()) {
+            state.note_principal(&principal);
         }
         state.sessions.remove(token);
     }

@@ -19,6 +19,8 @@ use super::sessions::Principal;
 
 /// Validity of a download URL. The browser must start the download within this time.
 const DOWNLOAD_EXPIRY: Duration = Duration::from_secs(60);
+/// Validity of the URL of a video or audio preview, whose player requests ranges while it plays.
+const PLAYBACK_EXPIRY: Duration = Duration::from_secs(3_600);
 /// Maximum validity of a presigned URL that S3 allows, in seconds.
 const EXPIRY_SECONDS_MAX: u64 = 7 * 86_400;
 
@@ -30,6 +32,9 @@ pub(super) struct LinkRequest {
     version: Option<String>,
     /// Parameters of a share link. If absent, the URL is for a download from the console.
     share: Option<Share>,
+    /// Whether the console's media player uses the URL.
+    #[serde(default)]
+    is_for_playback: bool,
 }
 
 #[derive(Deserialize)]
@@ -94,7 +99,8 @@ pub(super) async fn create_link(
             // Encode slashes too, because the browser would otherwise resolve `..` segments in the
             // key.
             percent::encode_component(&mut target, &object);
-            (DOWNLOAD_PREFIX, HOST.to_owned(), DOWNLOAD_EXPIRY)
+            let expiry = if request.is_for_playback { PLAYBACK_EXPIRY } else { DOWNLOAD_EXPIRY };
+            (DOWNLOAD_PREFIX, HOST.to_owned(), expiry)
         }
     };
     if let Some(version) = &request.version {

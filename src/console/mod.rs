@@ -1,12 +1,13 @@
 //! Web console: a single-page application embedded in the binary, and its sign-in sessions.
 //!
-//! The application is a client of the admin API and the S3 API. It stores only a session token,
-//! never the admin token or a secret key. This module adds the admin token or an S3 signature to
-//! each session request and forwards the request to the API handler that `node/` provides. Console
+//! The application is a client of the admin, S3 and key-value APIs. It stores only a session token,
+//! never the admin token or a secret key. This module adds the admin token or a signature to each
+//! session request and forwards the request to the API handler that `node/` provides. Console
 //! requests therefore pass the same authorization checks as those of any other client.
 //!
 //! # Invariants
-//! 1. Without a session, only static assets, sign-in and presigned downloads are served.
+//! 1. Without a session, only static assets, sign-in, presigned downloads and archives with a valid
+//!    ticket are served.
 //! 2. A credential's session never reaches the admin API, and accesses S3 only as that credential.
 //!    The session ends when the key is deleted, disabled or expired, or its secret changes. A
 //!    user's session has the user's permissions, never those of the account.
@@ -15,15 +16,21 @@
 //! 4. An object is never rendered as a document in the console's origin.
 //! 5. The number and lifetime of sessions are bounded.
 
+mod archive_stream;
+mod archives;
 mod assets;
 mod buckets;
+mod entry_names;
 mod error;
 mod frontend;
 mod links;
+mod outage;
 mod proxy;
 mod rights;
+mod s3_reader;
 mod sessions;
 mod sign_on;
+mod zip;
 
 pub use frontend::{Console, ConsoleConfig, S3Ports};
 pub use proxy::Api;

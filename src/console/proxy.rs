@@ -1,4 +1,4 @@
-//! Proxy from console sessions to the admin API and the S3 API. Bodies are streamed, never
+//! Proxy from console sessions to the admin, S3 and key-value APIs. Bodies are streamed, never
 //! buffered.
 
 use std::future::Future;
@@ -14,6 +14,7 @@ use crate::auth::{Credentials, Signer, percent};
 
 use super::error::ConsoleError;
 use super::frontend::ConsoleState;
+use super::outage::without_cluster_details;
 use super::sessions::{Principal, SessionKey};
 
 /// Host header of proxied requests. The S3 API could read the browser's host as a virtual-hosted
@@ -24,7 +25,8 @@ pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
 
 /// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
 /// excluded so that a bucket's CORS rules cannot expose the console.
-const FORWARDED_HEADERS: [&str; 9] = [
+const FORWARDED_HEADERS: [&str; 10] = [
+    "accept",
     "content-length",
     "content-md5",
     "content-type",
@@ -63,6 +65,10 @@ impl Api {
         (self.0)(request)
     }
 }
+
+/// Handle to the key-value API, as a request extension.
+#[derive(Clone)]
+pub(super) struct KvApi(pub(super) Api);
 
 impl ConsoleState {
     pub(super) fn signer(&self, credential: &SessionKey) -> Signer {
@@ -138,15 +144,40 @@ pub(super) async fn to_s3(
     request: Request,
 ) -> Result<Response, ConsoleError> {
     let request = forwarded_request(request, "/console/s3")?;
+    send_signed(&state, &principal, (&state.config.s3, 1), request).await
+}
+
+/// Forwards `/console/kv/v1/...` to the key-value API.
+pub(super) async fn to_kv(
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
+    request: Request,
+) -> Result<Response, ConsoleError> {
+    let kv = request.extensions().get::<KvApi>().cloned();
+    let KvApi(kv) = kv.ok_or_else(|| ConsoleError::PathNotFound(request.uri().path().into()))?;
+    send_signed(&state, &principal, (&kv, 3), forwarded_request(request, "/console")?).await
+}
+
+/// Signs `request` for the session and sends it to `api`, whose paths name the bucket after
+/// `slashes` slashes.
+async fn send_signed(
+    state: &ConsoleState,
+    principal: &Principal,
+    (api, slashes): (&Api, usize),
+    request: Request,
+) -> Result<Response, ConsoleError> {
     let undecodable =
         |_| ConsoleError::Invalid("invalid percent-encoding in the path or query".to_owned());
     let path = percent::decode(request.uri().path()).map_err(undecodable)?;
     let credential =
-        state.credential_for(&principal, path.split('/').nth(1).unwrap_or_default())?;
+        state.credential_for(principal, path.split('/').nth(slashes).unwrap_or_default())?;
     let signed = state.signer(&credential).sign(request, state.config.clock.wall());
-    let mut response = state.config.s3.call(signed.map_err(undecodable)?).await;
+    let mut response = api.call(signed.map_err(undecodable)?).await;
     rename_stored_headers(response.headers_mut());
-    Ok(response)
+    Ok(match principal {
+        Principal::Operator => response,
+        Principal::Key(_) => without_cluster_details(response).await,
+    })
 }
 
 /// Serves a file download. Browsers cannot add the session header to a download, so the URL is
@@ -166,5 +197,5 @@ pub(super) async fn download(
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
         headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     }
-    Ok(response)
+    Ok(without_cluster_details(response).await)
 }

@@ -28,7 +28,9 @@ impl Add<Duration> for Monotonic {
 }
 
 /// Wall-clock time in milliseconds since 1970-01-01 UTC. It may jump, and may differ between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(transparent)]
 pub struct UnixMillis(pub u64);
 

@@ -249,6 +249,76 @@ mutations! {
     IgnoreIdentityDeny = "ignore-identity-deny",
     /// A session outlives its revocation.
     IgnoreRevocation = "ignore-revocation",
+    /// A write discards the pending changes of the row that it replaces.
+    OverwriteDropsOutbox = "overwrite-drops-outbox",
+    /// A gateway repeats a blind write although the bucket has gained a subscription.
+    BlindWriteWhenSubscribed = "blind-write-when-subscribed",
+    /// The dispatcher delivers the changes in its own replica, which may not be decided.
+    DeliverUndecided = "deliver-undecided",
+    /// The dispatcher acknowledges a change that the target did not accept.
+    AcknowledgeUndelivered = "acknowledge-undelivered",
+    /// An acknowledgement also removes the changes that were added after the delivery.
+    AcknowledgeAllEntries = "acknowledge-all-entries",
+    /// An acknowledgement counts as a new write of the object.
+    AcknowledgementIsWrite = "acknowledgement-is-write",
+    /// A sequencer is taken from the gateway's clock alone.
+    SequencerFromClock = "sequencer-from-clock",
+    /// A deleted row with pending changes counts as a tombstone, and is purged.
+    PurgePendingDeletion = "purge-pending-deletion",
+    /// A full outbox drops its entries without storing an overflow row.
+    OverflowNotStored = "overflow-not-stored",
+    /// The deletion of a version is delivered although a concurrent change made it void.
+    DeliverVoidDeletion = "deliver-void-deletion",
+    /// A replica replaces an unversioned object whatever their stamps.
+    ReplicaIgnoresStamps = "replica-ignores-stamps",
+    /// A local write's stamp does not exceed the stamp of the state that it replaces.
+    StampFromClock = "stamp-from-clock",
+    /// A stamp does not contain the term of the bucket's placement.
+    StampWithoutTerm = "stamp-without-term",
+    /// The catalog accepts a client's write at a site that is frozen or is not the bucket's home.
+    SiteAccessIgnored = "site-access-ignored",
+    /// A switch changes the home although its freeze has ended.
+    SwitchAfterThaw = "switch-after-thaw",
+    /// A failed home receives changes before it has delivered its own.
+    FailedHomeReceives = "failed-home-receives",
+    /// A change of an object's tags counts as a new write of its data.
+    MetadataStampsData = "metadata-stamps-data",
+    /// The write of a replica starts on arrival instead of at the sender's ticket.
+    ReplicaTicketIgnored = "replica-ticket-ignored",
+    /// A site does not pass a received deletion on to the other sites.
+    DeletionNotPassedOn = "deletion-not-passed-on",
+    /// The received deletion of an unknown version leaves no tombstone.
+    UnknownVersionDeletionIgnored = "unknown-version-deletion-ignored",
+    /// The object record is not rewritten for a replica that is older than the current version.
+    OlderReplicaNotLinked = "older-replica-not-linked",
+    /// A `null` version is accepted although a later `null` version was deleted.
+    NullFloorIgnored = "null-floor-ignored",
+    /// The orphan scanner assumes that no version is older than its data.
+    OldReplicaFreed = "old-replica-freed",
+    /// Garbage collection ignores the version rows of a key without an object record.
+    UnlinkedReplicaFreed = "unlinked-replica-freed",
+    /// A node discards the changes of a subscription that it does not know yet.
+    DiscardUnknownSubscription = "discard-unknown-subscription",
+    /// An import stores the origin's object although a client has deleted the key.
+    ImportOverDeletion = "import-over-deletion",
+    /// A copy that is in flight when its import ends is stored in the new bucket epoch.
+    ImportAfterEnd = "import-after-end",
+    /// A site commits a registry change at the principal although its own copy was stale.
+    SiteCommitsStaleValue = "site-commits-stale-value",
+    /// A planned promotion does not wait until the new principal has copied the registry.
+    PromotionWithoutHandover = "promotion-without-handover",
+    /// A site deletes a bucket without asking the bucket's home.
+    DeletionWithoutHome = "deletion-without-home",
+    /// A principal site ignores a site list with a higher term.
+    PrincipalIgnoresTerm = "principal-ignores-term",
+    /// A condition in a shared Paxos round does not see the earlier writes of that round.
+    BatchIgnoresEarlierWrites = "batch-ignores-earlier-writes",
+    /// A node reports an expired key as absent without writing a tombstone.
+    ExpiryNotRecorded = "expiry-not-recorded",
+    /// A replica includes another actor's increments in its own sum of a counter.
+    SumForeignIncrements = "sum-foreign-increments",
+    /// An update of a counter or a set removes the siblings that its gateway has not read.
+    UpdateRemovesUnobserved = "update-removes-unobserved",
 }
 
 #[cfg(not(feature = "mutations"))]

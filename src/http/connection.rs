@@ -22,11 +22,10 @@ use crate::env::{Tasks, timeout_at};
 
 use super::bulk::{BulkState, declared_body_length};
 use super::drain::BodyDrain;
-use super::health::is_health_check;
 use super::limits::Limits;
 use super::linger::{RecoverableSocket, linger};
 use super::listener::Environment;
-use super::request_limiter::{RequestLimiter, SlotClass};
+use super::request_limiter::RequestLimiter;
 use super::responses::{ResponseTracker, serve_stream};
 use super::stall::StallGuard;
 use super::tls::Tls;
@@ -141,8 +140,7 @@ impl Connection {
             request.extensions_mut().insert(caller);
             seen.send_replace(true);
             let rejection = validate_headers(&request, header_bytes_max);
-            let slot_class =
-                if is_health_check(&request) { SlotClass::Small } else { SlotClass::General };
+            let slot_class = requests.class_of(&request);
             let upload = bulk_state.add(declared_body_length(&request));
             let (request, drain) = BodyDrain::wrap(request);
             let (service, requests, tracker) = (service.clone(), requests.clone(), tracker.clone());

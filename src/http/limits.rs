@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Number of slots for waiting requests per request slot.
+pub(super) const WAITING_PER_REQUEST: usize = 32;
+
 /// The limits of one listener. A client that exceeds a limit receives an error response or is
 /// disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,15 @@ pub struct Limits {
     pub buffer_bytes_max: usize,
     /// Maximum number of concurrent HTTP/2 streams on one connection.
     pub streams_max: u32,
+}
+
+impl Limits {
+    /// Returns the maximum number of requests that wait for a change. Such a request is idle, so it
+    /// does not count toward `requests_max`.
+    #[must_use]
+    pub const fn waiting_max(&self) -> usize {
+        self.requests_max.saturating_mul(WAITING_PER_REQUEST)
+    }
 }
 
 impl Default for Limits {

@@ -45,4 +45,5 @@ pub use health::HealthCheck;
 pub use limits::Limits;
 pub use listener::{Environment, ListenError, Listener, Server, router};
 pub use proxies::Proxies;
+pub use request_limiter::LongLived;
 pub use tls::{Tls, TlsError};

@@ -10,6 +10,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::env::metrics;
 
+use super::health::is_health_check;
+use super::limits::WAITING_PER_REQUEST;
+
 /// Maximum size of a response that counts as small.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// Number of small-response slots per request slot.
@@ -24,6 +27,11 @@ static REJECTED_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
+/// A response extension for a stream that is mostly idle and has a limit of its own. Such a response
+/// counts as small, so that it does not hold a request slot.
+#[derive(Clone, Copy, Debug)]
+pub struct LongLived;
+
 /// The pool from which a request takes its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlotClass {
@@ -31,6 +39,9 @@ pub(super) enum SlotClass {
     Small,
     /// The general pool for in-flight requests.
     General,
+    /// The pool for key-value reads that wait for a change. Their frontend limits the memory of their
+    /// responses.
+    Waiting,
 }
 
 /// A limiter that rejects requests beyond the limit of one listener. It does not queue them,
@@ -43,6 +54,8 @@ pub(super) struct RequestLimiter {
     /// separate pool keeps such responses from blocking other clients. Health checks start in this
     /// pool, because their responses are small.
     small: Arc<Semaphore>,
+    /// Slots for waiting reads, if this is a listener of the key-value API.
+    waiting: Option<Arc<Semaphore>>,
 }
 
 impl RequestLimiter {
@@ -50,7 +63,22 @@ impl RequestLimiter {
     pub(super) fn new(listener: &'static str, requests_max: usize) -> Self {
         let small = requests_max.saturating_mul(SMALL_PER_REQUEST).min(Semaphore::MAX_PERMITS);
         let (slots, small) = (Semaphore::new(requests_max), Semaphore::new(small));
-        Self { listener, slots: Arc::new(slots), small: Arc::new(small) }
+        let waiting = requests_max.saturating_mul(WAITING_PER_REQUEST).min(Semaphore::MAX_PERMITS);
+        let waiting =
+            matches!(listener, "kv" | "kv.tls").then(|| Arc::new(Semaphore::new(waiting)));
+        Self { listener, slots: Arc::new(slots), small: Arc::new(small), waiting }
+    }
+
+    /// Returns the pool from which `request` takes its first slot.
+    pub(super) fn class_of<B>(&self, request: &http::Request<B>) -> SlotClass {
+        let waits = |query: &str| query.split('&').any(|pair| pair.starts_with("wait="));
+        if is_health_check(request) {
+            SlotClass::Small
+        } else if self.waiting.is_some() && request.uri().query().is_some_and(waits) {
+            SlotClass::Waiting
+        } else {
+            SlotClass::General
+        }
     }
 
     /// Runs `service` with a slot from the pool `class`, or returns a 503 response if that pool is
@@ -65,7 +93,7 @@ impl RequestLimiter {
         let Some(slot) = self.slot(class) else { return self.reject() };
         let response = service.await;
         let needed_class = if is_small(&response) { SlotClass::Small } else { SlotClass::General };
-        if needed_class == class {
+        if needed_class == class || class == SlotClass::Waiting {
             return (response, Some(slot));
         }
         match self.slot(needed_class) {
@@ -76,7 +104,11 @@ impl RequestLimiter {
     }
 
     fn slot(&self, class: SlotClass) -> Option<OwnedSemaphorePermit> {
-        let pool = if class == SlotClass::Small { &self.small } else { &self.slots };
+        let pool = match class {
+            SlotClass::Small => &self.small,
+            SlotClass::General => &self.slots,
+            SlotClass::Waiting => self.waiting.as_ref()?,
+        };
         Arc::clone(pool).try_acquire_owned().ok()
     }
 
@@ -88,6 +120,7 @@ impl RequestLimiter {
 
 fn is_small(response: &Response<Body>) -> bool {
     response_length(response).is_some_and(|bytes| bytes <= SMALL_BYTES_MAX)
+        || response.extensions().get::<LongLived>().is_some()
 }
 
 /// Returns the length of a response body in bytes, if it is known in advance.

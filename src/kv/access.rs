@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::auth::RequestParts;
 use crate::catalog::CatalogError;
 use crate::registry::iam::CallContext;
+use crate::registry::settings::Right;
 use crate::registry::settings::policy::S3_ARN_PREFIX;
 use crate::registry::{BucketRecord, Principal, Registry};
 
@@ -26,43 +27,83 @@ pub(super) fn authorize(
     call: impl FnOnce() -> CallContext,
 ) -> Result<Arc<BucketRecord>, KvError> {
     let bucket = registry.bucket(&route.bucket).ok_or(CatalogError::NoSuchBucket)?;
-    if !bucket.lets(caller.account(), route.operation.right()) {
-        let message = "access denied: the bucket belongs to another account, and this credential has \
-                       no grant for the operation";
-        return Err(KvError::new(Kind::AccessDenied, message));
-    }
-    if !caller.has_all_rights() {
-        check_policies(caller, route, request, call())?;
+    let operation = route.operation;
+    let lets = |right| bucket.lets(caller.account(), right);
+    match operation {
+        // Each operation of a batch is authorized separately.
+        Operation::Batch if lets(Right::Read) || lets(Right::Write) => {}
+        Operation::Batch => return Err(no_grant()),
+        Operation::Scan | Operation::DeletePrefix => {
+            if !lets(Right::Read) || !lets(operation.right()) {
+                return Err(no_grant());
+            }
+            if !caller.has_all_rights() {
+                check_listing(caller, &route.bucket, request, call())?;
+            }
+        }
+        _ => authorize_key(caller, &bucket, (operation, &route.key), call)?,
     }
     Ok(bucket)
 }
 
-fn check_policies(
+/// Checks that the caller may perform an operation on one key.
+///
+/// # Errors
+/// Returns `access_denied`.
+pub(super) fn authorize_key(
     caller: &Principal,
-    route: &Route,
+    bucket: &BucketRecord,
+    (operation, key): (Operation, &str),
+    call: impl FnOnce() -> CallContext,
+) -> Result<(), KvError> {
+    if !bucket.lets(caller.account(), operation.right()) {
+        return Err(no_grant());
+    }
+    if caller.has_all_rights() {
+        return Ok(());
+    }
+    require(caller, operation.action(), &format!("{}/{key}", bucket.name), &call())
+}
+
+/// Checks that the caller's policies allow `action` on a bucket or on `BUCKET/KEY`.
+///
+/// # Errors
+/// Returns `access_denied`.
+pub(super) fn require(
+    caller: &Principal,
+    action: &str,
+    resource: &str,
+    call: &CallContext,
+) -> Result<(), KvError> {
+    let resource = format!("{S3_ARN_PREFIX}{resource}");
+    if caller.has_all_rights() || caller.allows_iam(action, &resource, call) {
+        return Ok(());
+    }
+    let caller = caller.arn();
+    let message =
+        format!("access denied: the policies of {caller} do not allow {action} on {resource}");
+    Err(KvError::new(Kind::AccessDenied, message))
+}
+
+fn no_grant() -> KvError {
+    let message = "access denied: the bucket belongs to another account, and this credential has no \
+                   grant for the operation";
+    KvError::new(Kind::AccessDenied, message)
+}
+
+fn check_listing(
+    caller: &Principal,
+    bucket: &str,
     request: &RequestParts,
     mut call: CallContext,
 ) -> Result<(), KvError> {
-    let bucket = format!("{S3_ARN_PREFIX}{}", route.bucket);
-    let mut needed = vec![(route.operation.action(), format!("{bucket}/{}", route.key))];
-    if route.operation == Operation::Scan {
-        needed = vec![(Operation::Scan.action(), bucket.clone())];
-        if let Some(prefix) = request.query.get("prefix") {
-            call = call.with("s3:prefix", prefix);
-        }
-        // A policy may deny single keys, so the values of a page need an action on the whole bucket.
-        if request.query.get("values").is_some_and(|values| values != "false") {
-            needed.push(("kv:ScanValues", bucket));
-        }
+    if let Some(prefix) = request.query.get("prefix") {
+        call = call.with("s3:prefix", prefix);
     }
-    match needed.iter().find(|(action, resource)| !caller.allows_iam(action, resource, &call)) {
-        None => Ok(()),
-        Some((action, resource)) => Err(KvError::new(
-            Kind::AccessDenied,
-            format!(
-                "access denied: the policies of {} do not allow {action} on {resource}",
-                caller.arn()
-            ),
-        )),
+    require(caller, Operation::Scan.action(), bucket, &call)?;
+    // A policy may deny single keys, so the values of a page need an action on the whole bucket.
+    if request.query.get("values").is_some_and(|values| values != "false") {
+        require(caller, "kv:ScanValues", bucket, &call)?;
     }
+    Ok(())
 }

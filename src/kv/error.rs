@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use http::StatusCode;
 
 use crate::auth::{AuthCode, AuthError};
-use crate::catalog::{CatalogError, EncryptionError, KvValueRead};
+use crate::catalog::{CatalogError, EncryptionError, KV_VALUE_MAX, KvItem, KvWriteError};
 use crate::replication::Outcome;
 use crate::types::Key;
 
@@ -50,6 +50,7 @@ kinds! {
     InvalidLevel "invalid_level" 400 "The consistency level is unknown or is not allowed for this bucket.";
     Unauthenticated "unauthenticated" 401 "The request has no credentials.";
     AccessDenied "access_denied" 403 "The credentials are invalid or do not permit the operation.";
+    QuotaExceeded "quota_exceeded" 403 "The write would exceed the quota of the bucket or of its owner.";
     NoSuchBucket "no_such_bucket" 404 "The bucket does not exist.";
     NoSuchKey "no_such_key" 404 "The key does not exist.";
     NoSuchPath "no_such_path" 404 "The path is not part of the API.";
@@ -57,8 +58,12 @@ kinds! {
     RequestTimeout "request_timeout" 408 "The request body did not arrive in time.";
     TooManySiblings "too_many_siblings" 409 "The key has too many concurrent values.";
     BucketChanging "bucket_changing" 409 "The bucket is being changed or deleted.";
-    ConditionFailed "condition_failed" 412 "The key's current value does not satisfy the write's precondition.";
+    WrongType "wrong_type" 409 "The key holds another type than the update requires.";
+    LimitExceeded "limit_exceeded" 409 "The counter or set would exceed a limit.";
+    BucketExists "bucket_exists" 409 "The bucket name belongs to another account, or to a bucket of another mode.";
+    ConditionFailed "condition_failed" 412 "The key's current value does not satisfy the request's precondition.";
     ValueTooLarge "value_too_large" 413 "The value exceeds the size limit.";
+    BatchTooLarge "batch_too_large" 413 "The batch or its response exceeds a limit.";
     InternalError "internal_error" 500 "The server encountered an internal error.";
     Undecryptable "undecryptable" 500 "The key has a value that cannot be decrypted.";
     NotImplemented "not_implemented" 501 "The request uses an unsupported feature.";
@@ -81,7 +86,7 @@ pub(crate) struct KvError {
     /// values.
     pub(crate) context: Option<String>,
     /// The readable values of a key that also has undecryptable ones.
-    pub(crate) readable: Vec<KvValueRead>,
+    pub(crate) readable: Box<[KvItem]>,
     /// The name of the rate limit that rejected the request, if any.
     pub(crate) rate_limit: Option<Box<str>>,
 }
@@ -94,9 +99,23 @@ impl KvError {
             message: message.into(),
             outcome: None,
             context: None,
-            readable: Vec::new(),
+            readable: Box::default(),
             rate_limit: None,
         }
+    }
+
+    /// Creates the error for a malformed request.
+    pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(Kind::InvalidRequest, message)
+    }
+
+    /// Creates the error for a value that exceeds the size limit.
+    pub(crate) fn value_too_large() -> Self {
+        let message = format!(
+            "the value exceeds the limit of {KV_VALUE_MAX}; store larger data as an object through \
+             the S3 API"
+        );
+        Self::new(Kind::ValueTooLarge, message)
     }
 
     /// Creates the error for a read of a key that has a permanently undecryptable value.
@@ -108,7 +127,7 @@ impl KvError {
     }
 
     /// Sets the outcome of the failed operation.
-    fn outcome(self, outcome: Outcome) -> Self {
+    pub(crate) fn outcome(self, outcome: Outcome) -> Self {
         Self { outcome: Some(outcome), ..self }
     }
 }
@@ -134,6 +153,18 @@ impl From<AuthError> for KvError {
         let details: String =
             error.details.iter().map(|(name, value)| format!("; {name}: {value}")).collect();
         Self::new(kind, format!("{}{details}", error.message))
+    }
+}
+
+impl From<KvWriteError> for KvError {
+    fn from(error: KvWriteError) -> Self {
+        let kind = match error {
+            KvWriteError::Catalog(error) => return error.into(),
+            KvWriteError::WrongType { .. } => Kind::WrongType,
+            KvWriteError::LimitExceeded { .. } => Kind::LimitExceeded,
+            KvWriteError::NotReplicated => Kind::NotImplemented,
+        };
+        Self::new(kind, error.to_string()).outcome(Outcome::None)
     }
 }
 
@@ -163,10 +194,19 @@ impl From<CatalogError> for KvError {
             CatalogError::Refused { .. } => {
                 Self::new(Kind::TooManySiblings, message).outcome(Outcome::None)
             }
+            CatalogError::QuotaExceeded { .. } => {
+                Self::new(Kind::QuotaExceeded, message).outcome(Outcome::None)
+            }
+            CatalogError::Unconditional { .. } => {
+                let message = "if-none-match is not supported for writes because the bucket stores \
+                     siblings; use a bucket that was created with --kv strong";
+                Self::new(Kind::NotImplemented, message).outcome(Outcome::None)
+            }
             CatalogError::BytesUnavailable { .. } => Self::new(Kind::Unavailable, message),
             CatalogError::Encryption(cause) if cause.is_transient() => {
                 Self::new(Kind::Unavailable, message).outcome(Outcome::None)
             }
+            CatalogError::Encryption(_) => Self::new(Kind::Undecryptable, message),
             other => {
                 tracing::error!(error = %other, "catalog operation failed");
                 Self::new(Kind::InternalError, message)

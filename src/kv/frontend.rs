@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::ready;
 use http::{Method, Response};
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
@@ -13,22 +15,27 @@ use tracing::Instrument as _;
 
 use crate::audit::{self, Api};
 use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
-use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
+use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX, KvChange, KvTags};
 use crate::env::{Clock, Entropy, deadline_in, timeout_at};
+use crate::events::WatchHub;
+use crate::http::admission::Permit;
 use crate::http::{Caller, Limits};
 use crate::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
 use crate::registry::iam::CallContext;
-use crate::registry::{BucketRecord, Principal};
-use crate::replication::Outcome;
+use crate::registry::{BucketRecord, OwnerId, Principal};
+use crate::replication::{Level, Outcome};
 
 use super::admission::Admission;
 use super::auth::authenticate;
+use super::call::Call;
 use super::error::{Kind, KvError};
+use super::headers::{self, Accepted};
 use super::rate_limits::{pace_response, pace_write, request_kind};
 use super::response::{self, KvResponse};
 use super::route::{Operation, Route, route};
-use super::value::Target;
-use super::{access, metrics, openapi, request, scan, value};
+use super::scan::ScanQuery;
+use super::waiting::{Subject, WaitingReads};
+use super::{access, batch, bucket, metrics, openapi, request, scan, value};
 
 /// The time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,6 +59,11 @@ pub struct KvConfig {
 pub struct KvFrontend {
     shared: Arc<FrontendState>,
     limiter: RateLimiter,
+    /// The feed of changes, without which a read cannot wait.
+    watch_hub: Option<WatchHub>,
+    waiting: Arc<WaitingReads>,
+    /// The consistency level of the buckets that this API creates.
+    default_level: Level,
 }
 
 struct FrontendState {
@@ -70,7 +82,17 @@ struct AuthorizedRequest {
     bucket: Arc<BucketRecord>,
     credential: Arc<Principal>,
     payload: Payload,
+    caller: Option<Caller>,
 }
+
+/// A request that has passed the checks which precede its body.
+enum Admitted {
+    Document,
+    CreateBucket(String, RequestParts, Arc<Principal>),
+    InBucket(AuthorizedRequest),
+}
+
+type HttpResult = Result<Response<Body>, KvError>;
 
 impl KvFrontend {
     /// Creates a frontend that serves values from `catalog`.
@@ -82,9 +104,29 @@ impl KvFrontend {
         let (registry, requests_max) =
             (catalog.directory().clone(), Limits::default().requests_max);
         let limiter = RateLimiter::new(registry, clock.clone(), requests_max, catalog.bodies_max());
+        let waiting = WaitingReads::new(catalog.clone(), Limits::default().waiting_max());
         let shared =
             FrontendState { catalog, authenticator, admission, root_domains, clock, entropy };
-        Self { shared: Arc::new(shared), limiter }
+        Self {
+            shared: Arc::new(shared),
+            limiter,
+            watch_hub: None,
+            waiting,
+            default_level: Level::Strong,
+        }
+    }
+
+    /// Returns this frontend with the limits of its listeners and the default level of new buckets.
+    #[must_use]
+    pub fn with_settings(self, limits: &Limits, default_level: Level) -> Self {
+        let waiting = WaitingReads::new(self.shared.catalog.clone(), limits.waiting_max());
+        Self { waiting, default_level, ..self }
+    }
+
+    /// Returns this frontend with the hub that announces its writes and wakes its waiting reads.
+    #[must_use]
+    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
+        Self { watch_hub: Some(hub), ..self }
     }
 
     /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum
@@ -94,6 +136,10 @@ impl KvFrontend {
         Self { limiter, ..self }
     }
 
+    pub(super) fn new_request_id(&self) -> String {
+        format!("{:016x}", self.shared.entropy.next_u64())
+    }
+
     /// Handles one request, and converts any error into an error response. The body is polled only
     /// after the request is authenticated and authorized.
     pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
@@ -101,17 +147,30 @@ impl KvFrontend {
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let request = request.map(Body::new);
-        let id = format!("{:016x}", self.shared.entropy.next_u64());
+        let (parts, body) = request.map(Body::new).into_parts();
+        let id = self.new_request_id();
         let span = tracing::debug_span!("kv", request_id = %id);
-        Box::pin(self.respond(request, id).instrument(span)).await
-    }
-
-    async fn respond(&self, request: http::Request<Body>, id: String) -> KvResponse {
-        let started = self.shared.clock.monotonic();
-        let method = request.method().clone();
-        let (name, result) = self.serve(request).await;
-        let mut reply = result.unwrap_or_else(|error| response::error(&error, &method, &id));
+        let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
+        // Each kind of request has a future of its own size, so a waiting read holds little memory.
+        let (name, operation) = match span.in_scope(|| self.admit(parts)) {
+            Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {
+                ("wait", self.wait(request).boxed())
+            }
+            Ok(Admitted::InBucket(request)) => {
+                (request.route.operation.name(), self.run(request, body).boxed())
+            }
+            Ok(Admitted::CreateBucket(name, parts, caller)) => {
+                (Operation::CreateBucket.name(), self.create_bucket(name, parts, caller).boxed())
+            }
+            Ok(Admitted::Document) => {
+                (Operation::Document.name(), ready(Ok(openapi::document().map(Body::from))).boxed())
+            }
+            Err(error) => ("refused", ready(Err(error)).boxed()),
+        };
+        let result = operation.instrument(span.clone()).await;
+        let _entered = span.enter();
+        let mut reply =
+            result.unwrap_or_else(|error| response::error(&error, &method, &id).map(Body::from));
         if method == Method::HEAD {
             reply = without_body(reply);
         }
@@ -123,128 +182,193 @@ impl KvFrontend {
         self.limiter.delay_rejection(reply)
     }
 
-    async fn serve(
-        &self,
-        request: http::Request<Body>,
-    ) -> (&'static str, Result<KvResponse, KvError>) {
-        let caller = request.extensions().get::<Caller>().copied();
-        let (parts, body) = request.into_parts();
-        let is_bucket = |name: &str| self.shared.catalog.directory().bucket(name).is_some();
-        let roots = &self.shared.root_domains;
-        let routed = RequestParts::parse(parts, |host| bucket_of_host(host, roots, is_bucket))
-            .map_err(KvError::from)
-            .and_then(|request_parts| {
-                Ok((route(&request_parts.method, &request_parts.path)?, request_parts))
-            });
-        let (route, request_parts) = match routed {
-            Ok(routed) => routed,
-            Err(error) => return ("refused", Err(error)),
-        };
-        let operation = route.operation;
-        audit::operation(Api::Kv, operation.name());
+    /// Runs all checks that must pass before the body is polled.
+    fn admit(&self, parts: http::request::Parts) -> Result<Admitted, KvError> {
+        let (shared, caller) = (&self.shared, parts.extensions.get::<Caller>().copied());
+        let registry = shared.catalog.directory();
+        let is_bucket = |name: &str| registry.bucket(name).is_some();
+        let request_parts = RequestParts::parse(parts, |host| {
+            bucket_of_host(host, &shared.root_domains, is_bucket)
+        })?;
+        let route = route(&request_parts.method, &request_parts.path)?;
+        audit::operation(Api::Kv, route.operation.name());
         audit::object(&route.bucket, &route.key);
-        if operation == Operation::Document {
-            return (operation.name(), Ok(openapi::document()));
+        if route.operation == Operation::Document {
+            return Ok(Admitted::Document);
         }
-        match self.authorize(route, request_parts, caller) {
-            Ok(admitted) => (operation.name(), self.run(admitted, body).await),
-            Err(error) => ("refused", Err(error)),
+        let Authenticated { credential, payload } = self.authenticate(&request_parts, caller)?;
+        audit::principal(&credential);
+        request::check(route.operation, &request_parts)?;
+        let call = || CallContext::new(shared.clock.wall(), caller);
+        let (account, kind) = (Some(credential.account()), request_kind(route.operation));
+        if route.operation == Operation::CreateBucket {
+            self.limiter.admit(Tenants::new(account, None), kind)?;
+            access::require(&credential, route.operation.action(), &route.bucket, &call())?;
+            return Ok(Admitted::CreateBucket(route.bucket, request_parts, credential));
         }
+        let bucket = access::authorize(registry, &credential, (&route, &request_parts), call);
+        // The account also pays for a denied request, but the bucket does not.
+        self.limiter.admit(Tenants::new(account, bucket.as_deref().ok()), kind)?;
+        let bucket = bucket?;
+        let request =
+            AuthorizedRequest { route, request_parts, bucket, credential, payload, caller };
+        Ok(Admitted::InBucket(request))
     }
 
-    /// Runs all checks that must pass before the body is polled.
-    fn authorize(
+    fn authenticate(
         &self,
-        route: Route,
-        request_parts: RequestParts,
+        parts: &RequestParts,
         caller: Option<Caller>,
-    ) -> Result<AuthorizedRequest, KvError> {
-        let shared = &self.shared;
-        if let Some(reason) = shared.catalog.directory().unready() {
+    ) -> Result<Authenticated<Principal>, KvError> {
+        let registry = self.shared.catalog.directory();
+        if let Some(reason) = registry.unready() {
             // The registry is not up to date, so an unknown bucket or credential must not be
             // reported as absent.
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
-        if request_parts
-            .host_bucket
-            .as_deref()
-            .is_some_and(|name| shared.catalog.directory().bucket(name).is_some())
+        if parts.host_bucket.as_deref().is_some_and(|name| registry.bucket(name).is_some()) {
+            request::check_host(parts)?;
+        }
+        let now = dates::seconds(self.shared.clock.wall());
+        authenticate((registry, &self.shared.authenticator), parts, now, caller)
+    }
+
+    fn call<'a>(&'a self, request: &'a AuthorizedRequest) -> Result<Call<'a>, KvError> {
+        Ok(Call {
+            catalog: &self.shared.catalog,
+            clock: &*self.shared.clock,
+            limiter: &self.limiter,
+            hub: self.watch_hub.as_ref(),
+            principal: &request.credential,
+            caller: request.caller,
+            bucket: &request.bucket,
+            level: request::level(&request.request_parts, &request.bucket)?,
+        })
+    }
+
+    async fn create_bucket(
+        &self,
+        name: String,
+        parts: RequestParts,
+        caller: Arc<Principal>,
+    ) -> HttpResult {
+        let settings = (name.as_str(), caller.account(), self.default_level);
+        Ok(bucket::create(self.shared.catalog.directory(), settings, &parts).await?.map(Body::from))
+    }
+
+    async fn run(&self, request: AuthorizedRequest, body: Body) -> HttpResult {
+        let (call, parts) = (self.call(&request)?, &request.request_parts);
+        let operation = request.route.operation;
+        let key = || request::key(&request.route.key);
+        let reply = match operation {
+            Operation::Get | Operation::Head => value::get(call, &key()?, parts).await?,
+            Operation::Put | Operation::Update | Operation::Delete => {
+                // The write has taken effect, so the limit on bytes must not reject its response.
+                return Ok(self.write(call, &request, body).await?.map(Body::from));
+            }
+            Operation::Batch => return Box::pin(self.batch(call, &request, body)).await,
+            Operation::DeletePrefix => {
+                return Ok(Box::pin(batch::delete_prefix(call, parts)).await?.map(Body::from));
+            }
+            Operation::Scan | Operation::CreateBucket | Operation::Document => {
+                Box::pin(scan::scan(call, parts)).await?
+            }
+        };
+        finish_read(call, operation, reply)
+    }
+
+    async fn write(
+        &self,
+        call: Call<'_>,
+        request: &AuthorizedRequest,
+        body: Body,
+    ) -> Result<KvResponse, KvError> {
+        let (parts, key) = (&request.request_parts, request::key(&request.route.key)?);
+        let mut write = value::parse_write(call, &key, parts)?;
+        if request.route.operation == Operation::Delete {
+            return value::write(call, &key, write).await;
+        }
+        let content_type = headers::content_type(headers::single(&parts.headers, "content-type")?)?;
+        let (value, _permit) = self.receive(call, request, body).await?;
+        match request.route.operation {
+            Operation::Update => value::parse_update((call.bucket, &key), &value, &mut write)?,
+            _ => write.change = KvChange::Put { value, content_type },
+        }
+        // Take the permit only after the body has arrived, so that a slow sender cannot block object
+        // uploads.
+        let _permit = call.catalog.kv().reserve_body()?;
+        value::write(call, &key, write).await
+    }
+
+    async fn batch(&self, call: Call<'_>, request: &AuthorizedRequest, body: Body) -> HttpResult {
+        let (document, _permit) = self.receive(call, request, body).await?;
+        let _permit = call.catalog.kv().reserve_body()?;
+        let reply = batch::run(call, &document).await?;
+        // The operations have run, so their results are sent even if they cannot be paced.
+        let paced = pace_response(call.limiter, call.tenants(), reply.clone());
+        Ok(paced.unwrap_or_else(|_| reply.map(Body::from)))
+    }
+
+    /// Serves a read or a scan with the parameter `wait`.
+    async fn wait(&self, request: AuthorizedRequest) -> HttpResult {
+        let AuthorizedRequest { route, request_parts: parts, bucket, caller, .. } = &request;
+        let (call, wait) = (self.call(&request)?, request::wait(parts)?);
+        let conditions = headers::conditions(&parts.headers)?;
+        let is_scan = route.operation == Operation::Scan;
+        if conditions.if_match.is_some()
+            || (is_scan && conditions.if_none_match == Some(KvTags::Any))
         {
-            request::check_host(&request_parts)?;
+            let message =
+                "wait cannot be combined with if-match, or with 'if-none-match: *' in a scan";
+            return Err(KvError::invalid(message));
         }
-        let now = dates::seconds(shared.clock.wall());
-        let verifiers = (shared.catalog.directory(), &shared.authenticator);
-        let Authenticated { credential, payload } =
-            authenticate(verifiers, &request_parts, now, caller)?;
-        audit::principal(&credential);
-        request::check(route.operation, &request_parts)?;
-        let call = || CallContext::new(shared.clock.wall(), caller);
-        let bucket = access::authorize(
-            shared.catalog.directory(),
-            &credential,
-            (&route, &request_parts),
-            call,
-        );
-        // The account also pays for a denied request, but the bucket does not.
-        let tenants = Tenants::new(Some(credential.account()), bucket.as_deref().ok());
-        self.limiter.admit(tenants, request_kind(route.operation))?;
-        let bucket = bucket?;
-        Ok(AuthorizedRequest { route, request_parts, bucket, credential, payload })
+        let subject = match is_scan {
+            true => Subject::Range(Box::new(ScanQuery::parse(parts)?)),
+            false => Subject::Key(request::key(&route.key)?, Accepted::of(parts)?),
+        };
+        let unsupported = || KvError::new(Kind::NotImplemented, "this node does not support wait");
+        let source = (call.hub.ok_or_else(unsupported)?, call.principal.account());
+        let group = (bucket.id, call.level, subject);
+        let reply = self.waiting.wait(source, group, (conditions.if_none_match, wait)).await;
+        // The caller may have lost its permissions in the meantime.
+        let credential = self.authenticate(parts, *caller)?.credential;
+        let now = || CallContext::new(self.shared.clock.wall(), *caller);
+        access::authorize(call.catalog.directory(), &credential, (route, parts), now)?;
+        finish_read(call, route.operation, reply?)
     }
 
-    async fn run(&self, request: AuthorizedRequest, body: Body) -> Result<KvResponse, KvError> {
-        let AuthorizedRequest { route, request_parts, bucket, credential, payload } = request;
-        let catalog = &self.shared.catalog;
-        let level = request::level(&request_parts, &bucket)?;
-        let (limiter, tenants) =
-            (&self.limiter, Tenants::new(Some(credential.account()), Some(&*bucket)));
-        if route.operation == Operation::Scan {
-            let page = scan::scan((catalog, &bucket), &request_parts, level).await?;
-            return pace_response(limiter, tenants, page);
+    /// Admits, paces and reads the body of a request. The caller must hold the permit for as long as
+    /// it holds the body.
+    async fn receive(
+        &self,
+        call: Call<'_>,
+        request: &AuthorizedRequest,
+        body: Body,
+    ) -> Result<(Bytes, Permit<OwnerId>), KvError> {
+        let (max_len, too_large): (usize, fn() -> KvError) = match request.route.operation {
+            Operation::Batch => (batch::BODY_BYTES_MAX, batch_too_large),
+            _ => (KV_VALUE_MAX.as_usize(), KvError::value_too_large),
+        };
+        // A body of known length waits before it is read, so it holds no memory meanwhile.
+        let length = http_body::Body::size_hint(&body).exact();
+        if let Some(length) = length.filter(|length| *length <= max_len as u64) {
+            pace_write(call.limiter, call.tenants(), length, Footprint::Request).await?;
         }
-        let key = request::key(&route.key)?;
-        let base = request::base(&request_parts, &bucket, &key)?;
-        let target = Target { catalog, bucket: &bucket, key, level };
-        match route.operation {
-            Operation::Put => {
-                // A value of known length waits before it is read, so it holds no memory meanwhile.
-                let length = http_body::Body::size_hint(&body).exact();
-                if let Some(length) = length.filter(|length| *length <= KV_VALUE_MAX.0) {
-                    pace_write(limiter, tenants, length, Footprint::Request).await?;
-                }
-                let _permit = self.shared.admission.admit_value(credential.account())?;
-                let value = self.body(&request_parts, body, &payload).await?;
-                if length.is_none() {
-                    pace_write(limiter, tenants, value.len() as u64, Footprint::Buffer).await?;
-                }
-                // Take the permit only after the body has arrived, so that a slow sender cannot
-                // block object uploads.
-                let _permit = catalog.kv().reserve_body()?;
-                value::put(&target, base, value).await
-            }
-            Operation::Delete => value::delete(&target, base).await,
-            Operation::Head => value::get(&target, &request_parts.headers).await,
-            _ => {
-                pace_response(limiter, tenants, value::get(&target, &request_parts.headers).await?)
-            }
+        let permit = self.shared.admission.admit_value(call.principal.account())?;
+        let bytes = self.body(request, body, (max_len, too_large)).await?;
+        if length.is_none() {
+            pace_write(call.limiter, call.tenants(), bytes.len() as u64, Footprint::Buffer).await?;
         }
+        Ok((bytes, permit))
     }
 
-    /// Reads the value from the request body, and verifies its size and signed hash.
+    /// Reads the request body, and verifies its size and signed hash.
     async fn body(
         &self,
-        request_parts: &RequestParts,
+        AuthorizedRequest { request_parts, payload, .. }: &AuthorizedRequest,
         body: Body,
-        payload: &Payload,
+        (max_len, too_large): (usize, fn() -> KvError),
     ) -> Result<Bytes, KvError> {
-        let max_len = KV_VALUE_MAX.as_usize();
-        let too_large = || {
-            let message = format!(
-                "the value exceeds the limit of {KV_VALUE_MAX}; store larger data as an object \
-                 through the S3 API"
-            );
-            KvError::new(Kind::ValueTooLarge, message)
-        };
         if matches!(payload, Payload::Chunked { .. }) {
             let message =
                 "aws-chunked bodies are not supported; send the value as a plain request body";
@@ -281,9 +405,23 @@ impl KvFrontend {
     }
 }
 
+fn batch_too_large() -> KvError {
+    let message =
+        format!("the batch exceeds the limit of {} bytes; split it", batch::BODY_BYTES_MAX);
+    KvError::new(Kind::BatchTooLarge, message)
+}
+
+/// Charges the response of a read to the rate limits, unless its body is not sent.
+fn finish_read(call: Call<'_>, operation: Operation, reply: KvResponse) -> HttpResult {
+    match operation {
+        Operation::Head => Ok(reply.map(Body::from)),
+        _ => pace_response(call.limiter, call.tenants(), reply),
+    }
+}
+
 /// Removes the body for a HEAD request, and sets `content-length` to the length of the removed
 /// body.
-fn without_body(reply: KvResponse) -> KvResponse {
+fn without_body(reply: Response<Body>) -> Response<Body> {
     let length = http_body::Body::size_hint(reply.body()).exact();
     let (parts, _) = reply.into_parts();
     let mut reply = Response::from_parts(parts, Body::empty());
@@ -293,15 +431,10 @@ fn without_body(reply: KvResponse) -> KvResponse {
     reply
 }
 
-fn record_metrics(operation: &'static str, reply: &KvResponse, time: Duration) {
+fn record_metrics(operation: &'static str, reply: &Response<Body>, time: Duration) {
     let status = reply.status();
-    let class = match status.as_u16() / 100 {
-        2 => "2xx",
-        3 => "3xx",
-        4 => "4xx",
-        _ if is_throttled(reply) => "throttled",
-        _ => "5xx",
-    };
+    let is_limited = status.is_server_error() && is_throttled(reply);
+    let class = if is_limited { "throttled" } else { metrics::status_class(status.as_u16()) };
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();
     metrics::LATENCY.with_label_values(&[operation]).observe(time.as_secs_f64());
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);

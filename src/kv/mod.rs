@@ -11,13 +11,18 @@
 //! 4. Every response carries the request ID, and every error reports whether the operation may have
 //!    taken effect.
 //! 5. The memory of a request is bounded. A write holds one value, a read holds the values of one
-//!    key, and a scan with values holds `scan::PAGE_BYTES_MAX` plus the values of one more key.
+//!    key, and a scan or a batch holds a few MiB. A waiting read holds no value.
 
 mod access;
 mod admission;
 mod auth;
+mod batch;
+mod bucket;
+mod call;
+mod documents;
 mod error;
 mod frontend;
+mod headers;
 mod metrics;
 mod openapi;
 mod rate_limits;
@@ -25,7 +30,10 @@ mod request;
 mod response;
 mod route;
 mod scan;
+mod sites;
+mod update;
 mod value;
+mod waiting;
 
 pub use frontend::{KvConfig, KvFrontend};
 

@@ -1,6 +1,7 @@
 //! Charging of key-value requests and their values to the rate limits of accounts and buckets.
 
-use http_body::Body as _;
+use axum::body::Body;
+use http::Response;
 
 use crate::catalog::is_small_body;
 use crate::rate_limit::{Footprint, RateLimited, RateLimiter, Tenants};
@@ -25,8 +26,11 @@ impl From<RateLimited> for KvError {
 pub(super) const fn request_kind(operation: Operation) -> RateKind {
     match operation {
         Operation::Get | Operation::Head | Operation::Document => RateKind::Reads,
-        Operation::Put | Operation::Delete => RateKind::Writes,
-        Operation::Scan => RateKind::Lists,
+        Operation::Put | Operation::Delete | Operation::Update | Operation::CreateBucket => {
+            RateKind::Writes
+        }
+        // Each key of a batch or of a deleted prefix is charged in addition.
+        Operation::Scan | Operation::Batch | Operation::DeletePrefix => RateKind::Lists,
     }
 }
 
@@ -55,8 +59,9 @@ pub(super) fn pace_response(
     limiter: &RateLimiter,
     tenants: Tenants<'_>,
     response: KvResponse,
-) -> Result<KvResponse, KvError> {
-    let length = response.body().size_hint().exact();
+) -> Result<Response<Body>, KvError> {
+    let length = Some(response.body().len() as u64);
+    let response = response.map(Body::from);
     // The whole response stays in memory while it is sent.
     let footprint = if is_small_body(length) { Footprint::Request } else { Footprint::Buffer };
     Ok(match limiter.start_transfer(&[(tenants, RateKind::ReadBytes)], length, footprint)? {

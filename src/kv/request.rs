@@ -1,6 +1,8 @@
 //! Parsing and validation of query parameters and request headers: consistency levels, causal
 //! contexts and unsupported features. This module performs no I/O.
 
+use std::time::Duration;
+
 use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::CausalContext;
@@ -10,15 +12,13 @@ use crate::replication::Level;
 use crate::types::Key;
 
 use super::error::{Kind, KvError};
+use super::headers::{self, LEVEL};
 use super::response::CONTEXT;
 use super::route::Operation;
-
-/// The header that makes a write conditional on the key being absent.
-const IF_NONE_MATCH: &str = "if-none-match";
+use super::waiting::WAIT_SECONDS_MAX;
 
 /// Request headers that select unsupported features.
-const UNSUPPORTED_HEADERS: [&str; 7] = [
-    "if-match",
+const UNSUPPORTED_HEADERS: [&str; 6] = [
     "if-modified-since",
     "if-unmodified-since",
     "if-range",
@@ -49,6 +49,7 @@ pub(super) fn check_host(parts: &RequestParts) -> Result<(), KvError> {
 /// # Errors
 /// Returns an error that names the first such parameter or header.
 pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), KvError> {
+    check_bucket_operation(operation, parts)?;
     let known = operation.parameters();
     for (name, _) in &parts.query.pairs {
         if !known.contains(&name.as_str()) && !name.starts_with("X-Amz-") {
@@ -68,7 +69,7 @@ pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), Kv
     // for the key `.` to the same path. Reject such a request, so that the client does not mistake
     // a listing for the value of that key.
     let is_scan_parameter =
-        |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
+        |name: &str| !matches!(name, "level" | "r" | "wait") && !name.starts_with("X-Amz-");
     let wants_list = || parts.query.pairs.iter().any(|(name, _)| is_scan_parameter(name));
     if operation == Operation::Scan && parts.path.ends_with('/') && !wants_list() {
         let message =
@@ -81,17 +82,53 @@ pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), Kv
         let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));
     }
-    if parts.headers.contains_key(IF_NONE_MATCH) && operation != Operation::Put {
-        let message = format!("{} does not support the header {IF_NONE_MATCH}", operation.name());
-        return Err(KvError::new(Kind::NotImplemented, message));
-    }
-    if parts.headers.contains_key(CONTEXT)
-        && !matches!(operation, Operation::Put | Operation::Delete)
-    {
-        let message = format!("{} does not support the header {CONTEXT}", operation.name());
-        return Err(KvError::new(Kind::InvalidRequest, message));
-    }
-    Ok(())
+    let is_checked = |name: &&str| {
+        name.starts_with("x-quorate-") || matches!(*name, "if-match" | "if-none-match")
+    };
+    let mut names = parts.headers.keys().map(http::HeaderName::as_str).filter(is_checked);
+    let Some(name) = names.find(|name| !operation.headers().contains(name)) else { return Ok(()) };
+    Err(KvError::invalid(format!(
+        "{} does not support the header {name}; supported headers: {}",
+        operation.name(),
+        operation.headers().join(", ")
+    )))
+}
+
+/// Rejects a PUT or DELETE of a bucket that does not state its intent, because a request for an empty
+/// key has the same path.
+fn check_bucket_operation(operation: Operation, parts: &RequestParts) -> Result<(), KvError> {
+    let has_prefix = || parts.query.get("prefix").is_some_and(|prefix| !prefix.is_empty());
+    let message = match operation {
+        Operation::CreateBucket if !parts.query.has("kv") => {
+            "PUT requires a key; to create a bucket, add ?kv=siblings or ?kv=strong"
+        }
+        Operation::DeletePrefix => match (parts.query.get("all"), has_prefix()) {
+            (None, true) | (Some("true"), false) => return Ok(()),
+            (None, false) if !parts.query.has("prefix") => {
+                "DELETE requires a key, ?prefix=PREFIX or ?all=true; to delete a bucket, use the S3 \
+                 API or 'quorate bucket'"
+            }
+            _ => {
+                return Err(KvError::invalid(
+                    "specify either a prefix that is not empty or all=true",
+                ));
+            }
+        },
+        _ => return Ok(()),
+    };
+    Err(KvError::new(Kind::MethodNotAllowed, message))
+}
+
+/// Returns the time for which a read may wait.
+///
+/// # Errors
+/// Returns an error if the parameter `wait` is invalid.
+pub(super) fn wait(parts: &RequestParts) -> Result<Duration, KvError> {
+    let seconds = parts.query.get("wait").and_then(|text| text.parse().ok());
+    let seconds = seconds.filter(|seconds| *seconds <= WAIT_SECONDS_MAX).ok_or_else(|| {
+        KvError::invalid(format!("wait must be a number of seconds from 0 to {WAIT_SECONDS_MAX}"))
+    })?;
+    Ok(Duration::from_secs(seconds))
 }
 
 /// Validates the key from the request path.
@@ -110,8 +147,15 @@ pub(super) fn key(text: &str) -> Result<Key, KvError> {
 /// Returns an error if the level is invalid for the bucket, or if `r` or `w` exceeds the
 /// replication factor.
 pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level, KvError> {
+    let named = match (parts.query.get("level"), headers::single(&parts.headers, LEVEL)?) {
+        (Some(parameter), Some(header)) if !parameter.eq_ignore_ascii_case(header) => {
+            let message = format!("the parameter 'level' and the header {LEVEL} differ");
+            return Err(KvError::new(Kind::InvalidLevel, message));
+        }
+        (parameter, header) => parameter.or(header),
+    };
     if bucket.settings.kv == KvMode::Strong {
-        return strong_level(parts);
+        return strong_level(parts, named);
     }
     let default_level = match bucket.level {
         Level::Strict | Level::Strong => Level::Quorum,
@@ -119,13 +163,13 @@ pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level
     };
     let number = |name: &str| parse_replica_count(parts, name, bucket.n);
     let (r, w) = (number("r")?, number("w")?);
-    let Some(text) = parts.query.get("level") else {
+    let Some(text) = named else {
         let replicas = usize::from(bucket.n);
         let default_level = r.map_or(default_level, |r| default_level.with_reads(r, replicas));
         return Ok(w.map_or(default_level, |w| default_level.with_writes(w, replicas)));
     };
     if r.is_some() || w.is_some() {
-        let message = "the parameter 'level' cannot be combined with 'r' or 'w'";
+        let message = "a level cannot be combined with 'r' or 'w'";
         return Err(KvError::new(Kind::InvalidLevel, message));
     }
     let level: Level =
@@ -136,7 +180,7 @@ pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level
         }
         Level::Strong => {
             let message = "the level strong is not available because the bucket stores siblings; create a \
-                 strong bucket with 'quorate bucket create NAME --kv strong'";
+                 strong bucket with 'quorate kv create-bucket NAME --kv strong'";
             Err(KvError::new(Kind::InvalidLevel, message))
         }
         level => Ok(level),
@@ -144,10 +188,10 @@ pub(super) fn level(parts: &RequestParts, bucket: &BucketRecord) -> Result<Level
 }
 
 /// Returns `Level::Strong`, the only level that a bucket in strong mode allows.
-fn strong_level(parts: &RequestParts) -> Result<Level, KvError> {
-    let requested =
-        ["level", "r", "w"].into_iter().filter_map(|name| Some((name, parts.query.get(name)?)));
-    match requested.into_iter().find(|requested| *requested != ("level", "strong")) {
+fn strong_level(parts: &RequestParts, named: Option<&str>) -> Result<Level, KvError> {
+    let other = named.filter(|text| text.parse::<Level>() != Ok(Level::Strong));
+    let numbers = ["r", "w"].into_iter().find_map(|name| Some((name, parts.query.get(name)?)));
+    match other.map(|text| ("level", text)).or(numbers) {
         None => Ok(Level::Strong),
         Some((name, requested)) => {
             let message = format!(
@@ -177,49 +221,31 @@ fn too_many_replicas(requested: u8, n: u8) -> KvError {
     KvError::new(Kind::InvalidLevel, message)
 }
 
-/// Returns the causal context or precondition of a write.
+/// Returns the causal context of a write.
 ///
 /// # Errors
-/// Returns an error if the context was not issued for this key, or if the precondition is invalid
-/// or unsupported in this bucket.
+/// Returns an error if the context was not issued for this key.
 pub(super) fn base(
     parts: &RequestParts,
     bucket: &BucketRecord,
     key: &Key,
 ) -> Result<KvBase, KvError> {
-    let context = context(parts, bucket, key)?;
-    let Some(if_none_match) = parts.header(IF_NONE_MATCH) else {
-        return Ok(context.into());
-    };
-    if bucket.settings.kv != KvMode::Strong {
-        let message = "if-none-match is not supported because the bucket stores siblings; use a bucket \
-             that was created with --kv strong";
-        return Err(KvError::new(Kind::NotImplemented, message));
-    }
-    if if_none_match != "*" || context.is_some() {
-        let message = "if-none-match must be '*' and cannot be combined with x-quorate-context";
-        return Err(KvError::new(Kind::InvalidRequest, message));
-    }
-    Ok(KvBase::Nothing)
+    let text = headers::single(&parts.headers, CONTEXT)
+        .map_err(|error| KvError::new(Kind::InvalidContext, error.message))?;
+    Ok(text.map(|text| decode_context(text, bucket, key)).transpose()?.into())
 }
 
-fn context(
-    parts: &RequestParts,
+/// Decodes a causal context.
+///
+/// # Errors
+/// Returns an error if the context was not issued for this key.
+pub(super) fn decode_context(
+    text: &str,
     bucket: &BucketRecord,
     key: &Key,
-) -> Result<Option<CausalContext>, KvError> {
-    let Some(value) = parts.headers.get(CONTEXT) else { return Ok(None) };
-    let invalid = |reason: String| KvError::new(Kind::InvalidContext, reason);
-    let text = value
-        .to_str()
-        .map_err(|_| invalid("the x-quorate-context header is not valid ASCII".into()))?
-        .trim();
-    if parts.headers.get_all(CONTEXT).iter().count() > 1 {
-        return Err(invalid("the x-quorate-context header is specified more than once".into()));
-    }
+) -> Result<CausalContext, KvError> {
     CausalContext::decode(text, &kv_context_scope(bucket, key))
-        .map(Some)
-        .map_err(|error| invalid(error.to_string()))
+        .map_err(|error| KvError::new(Kind::InvalidContext, error.to_string()))
 }
 
 #[cfg(test)]
@@ -297,17 +323,18 @@ mod tests {
     }
 
     #[test]
-    fn if_none_match_requires_strong_mode() {
-        let name = key("k").unwrap();
-        let of = |value: &'static str, bucket: &BucketRecord| {
-            base(&parts("/k", &[("if-none-match", value)]), bucket, &name)
+    fn level_header_works_like_the_parameter() {
+        let of = |uri: &str, header: &str, bucket: &BucketRecord| {
+            level(&parts(uri, &[("x-quorate-level", header)]), bucket).map_err(|error| error.kind)
         };
+        let siblings = BucketRecord::example(Level::Quorum);
 
-        let strong = strong();
-        assert_eq!(of("*", &strong).unwrap(), KvBase::Nothing);
-        assert_eq!(of("\"etag\"", &strong).unwrap_err().kind, Kind::InvalidRequest);
-        let siblings = BucketRecord::example(Level::Strong);
-        assert_eq!(of("*", &siblings).unwrap_err().kind, Kind::NotImplemented);
+        assert_eq!(of("/k", "all", &siblings), Ok(Level::All));
+        assert_eq!(of("/k?level=all", "all", &siblings), Ok(Level::All));
+        for (uri, header) in [("/k?level=quorum", "all"), ("/k?r=1", "all"), ("/k", "most")] {
+            assert_eq!(of(uri, header, &siblings), Err(Kind::InvalidLevel), "{uri} {header}");
+        }
+        assert_eq!(of("/k", "all", &strong()), Err(Kind::InvalidLevel));
     }
 
     #[test]
@@ -339,9 +366,9 @@ mod tests {
         assert_eq!(of(Operation::Get, "/k?r=1&r=2", &[]), invalid);
         assert_eq!(of(Operation::Get, "/k", &[("x-quorate-context", "c")]), invalid);
         let unsupported = Some(Kind::NotImplemented);
-        assert_eq!(of(Operation::Put, "/k", &[("if-match", "x")]), unsupported);
+        assert_eq!(of(Operation::Put, "/k", &[("x-quorate-contxt", "c")]), invalid);
+        assert_eq!(of(Operation::Delete, "/k", &[("x-quorate-ttl", "1")]), invalid);
         assert_eq!(of(Operation::Get, "/k", &[("range", "bytes=0-1")]), unsupported);
-        assert_eq!(of(Operation::Delete, "/k", &[("if-none-match", "*")]), unsupported);
         assert_eq!(of(Operation::Put, "/k", &[("content-encoding", "gzip")]), unsupported);
     }
 

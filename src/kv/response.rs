@@ -1,8 +1,8 @@
 //! Builders for response bodies and for the headers that all operations share.
 
-use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use serde::Serialize;
 
@@ -10,11 +10,12 @@ use crate::causality::{Dot, Stamp};
 use crate::rate_limit::RATE_LIMIT_HEADER;
 use crate::replication::{Outcome, ServiceLevel};
 
+use super::documents::SiblingDocument;
 use super::error::{Kind, KvError};
-use super::value::SiblingDocument;
+use super::headers::LEVEL;
 
 /// An HTTP response of the key-value API.
-pub(super) type KvResponse = Response<Body>;
+pub(super) type KvResponse = Response<Bytes>;
 
 /// The request and response header that carries a causal context.
 pub(super) const CONTEXT: &str = "x-quorate-context";
@@ -23,8 +24,19 @@ pub(super) const SIBLINGS: &str = "x-quorate-siblings";
 
 /// Builds a response without a body.
 pub(super) fn empty(status: StatusCode) -> KvResponse {
-    let mut reply = Response::new(Body::empty());
+    let mut reply = Response::new(Bytes::new());
     *reply.status_mut() = status;
+    reply
+}
+
+/// Builds the 304 response that replaces `full`.
+pub(super) fn not_modified(full: &KvResponse) -> KvResponse {
+    let mut reply = empty(StatusCode::NOT_MODIFIED);
+    for name in ["etag", "vary", CONTEXT, LEVEL, "x-quorate-degraded", "x-quorate-expires"] {
+        if let Some(value) = full.headers().get(name) {
+            reply.headers_mut().insert(HeaderName::from_static(name), value.clone());
+        }
+    }
     reply
 }
 
@@ -41,7 +53,7 @@ pub(super) fn json<T: Serialize>(status: StatusCode, document: &T) -> KvResponse
 pub(super) fn with_content_type(
     status: StatusCode,
     content_type: &'static str,
-    body: impl Into<Body>,
+    body: impl Into<Bytes>,
 ) -> KvResponse {
     let mut reply = Response::new(body.into());
     *reply.status_mut() = status;
@@ -50,14 +62,14 @@ pub(super) fn with_content_type(
 }
 
 /// Sets a header, unless `value` is not a valid header value.
-pub(super) fn set_header(reply: &mut KvResponse, name: &'static str, value: &str) {
+pub(super) fn set_header<B>(reply: &mut Response<B>, name: &'static str, value: &str) {
     let Ok(value) = HeaderValue::from_str(value) else { return };
     reply.headers_mut().insert(HeaderName::from_static(name), value);
 }
 
 /// Sets the headers that report the consistency level used and whether a replica was unavailable.
 pub(super) fn served(reply: &mut KvResponse, served: ServiceLevel) {
-    set_header(reply, "x-quorate-level", &served.level.to_string());
+    set_header(reply, LEVEL, &served.level.to_string());
     if served.degraded {
         set_header(reply, "x-quorate-degraded", "true");
     }

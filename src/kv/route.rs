@@ -6,6 +6,8 @@ use http::Method;
 use crate::registry::settings::Right;
 
 use super::error::{Kind, KvError};
+use super::headers::{LEVEL, TTL};
+use super::response::CONTEXT;
 
 /// An operation of the key-value API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +20,16 @@ pub(super) enum Operation {
     Put,
     /// Deletes a key.
     Delete,
+    /// Updates a counter or a set.
+    Update,
     /// Lists one page of keys.
     Scan,
+    /// Runs several operations.
+    Batch,
+    /// Deletes one page of the keys under a prefix.
+    DeletePrefix,
+    /// Creates a bucket.
+    CreateBucket,
     /// Returns the OpenAPI document.
     Document,
 }
@@ -31,12 +41,16 @@ pub(super) const DOCUMENT: &str = "/kv/v1/openapi.json";
 
 /// The method, OpenAPI path template and operation of every route.
 #[cfg(test)]
-pub(super) const ROUTES: [(&str, &str, Operation); 6] = [
+pub(super) const ROUTES: [(&str, &str, Operation); 10] = [
     ("get", "/kv/v1/{bucket}/{key}", Operation::Get),
     ("head", "/kv/v1/{bucket}/{key}", Operation::Head),
     ("put", "/kv/v1/{bucket}/{key}", Operation::Put),
     ("delete", "/kv/v1/{bucket}/{key}", Operation::Delete),
+    ("post", "/kv/v1/{bucket}/{key}", Operation::Update),
     ("get", "/kv/v1/{bucket}", Operation::Scan),
+    ("post", "/kv/v1/{bucket}", Operation::Batch),
+    ("delete", "/kv/v1/{bucket}", Operation::DeletePrefix),
+    ("put", "/kv/v1/{bucket}", Operation::CreateBucket),
     ("get", DOCUMENT, Operation::Document),
 ];
 
@@ -48,7 +62,11 @@ impl Operation {
             Self::Head => "head",
             Self::Put => "put",
             Self::Delete => "delete",
+            Self::Update => "update",
             Self::Scan => "scan",
+            Self::Batch => "batch",
+            Self::DeletePrefix => "delete_prefix",
+            Self::CreateBucket => "create_bucket",
             Self::Document => "document",
         }
     }
@@ -56,32 +74,60 @@ impl Operation {
     /// Returns the bucket permission that the operation requires.
     pub(super) const fn right(self) -> Right {
         match self {
-            Self::Put | Self::Delete => Right::Write,
-            Self::Get | Self::Head | Self::Scan | Self::Document => Right::Read,
+            Self::Put | Self::Delete | Self::Update | Self::DeletePrefix | Self::CreateBucket => {
+                Right::Write
+            }
+            Self::Get | Self::Head | Self::Scan | Self::Batch | Self::Document => Right::Read,
         }
     }
 
-    /// Returns the action that an identity policy must allow.
+    /// Returns the action that an identity policy must allow. A request for several keys also needs
+    /// the action of each key.
     pub(super) const fn action(self) -> &'static str {
         match self {
-            Self::Get | Self::Head | Self::Document => "kv:GetValue",
-            Self::Put => "kv:PutValue",
+            Self::Get | Self::Head | Self::Batch | Self::Document => "kv:GetValue",
+            Self::Put | Self::Update => "kv:PutValue",
             Self::Delete => "kv:DeleteValue",
-            Self::Scan => "kv:ListKeys",
+            Self::Scan | Self::DeletePrefix => "kv:ListKeys",
+            Self::CreateBucket => "s3:CreateBucket",
         }
     }
 
     /// Returns the query parameters that the operation accepts.
     pub(super) const fn parameters(self) -> &'static [&'static str] {
         match self {
-            Self::Get | Self::Head => &["level", "r"],
+            Self::Get | Self::Head => &["level", "r", "wait", "format"],
             Self::Put => &["level", "w"],
-            // A delete without a context reads the key first.
-            Self::Delete => &["level", "r", "w"],
-            Self::Scan => {
-                &["level", "r", "prefix", "from", "after", "delimiter", "limit", "token", "values"]
-            }
+            // These operations can read a key before they write it.
+            Self::Delete | Self::Update | Self::Batch => &["level", "r", "w"],
+            Self::Scan => &[
+                "level",
+                "r",
+                "prefix",
+                "from",
+                "after",
+                "end",
+                "reverse",
+                "delimiter",
+                "limit",
+                "token",
+                "values",
+                "wait",
+            ],
+            Self::DeletePrefix => &["level", "r", "w", "prefix", "all", "limit", "token"],
+            Self::CreateBucket => &["kv"],
             Self::Document => &[],
+        }
+    }
+
+    /// Returns the conditions and `x-quorate-*` headers that the operation accepts.
+    pub(super) const fn headers(self) -> &'static [&'static str] {
+        match self {
+            Self::Get | Self::Head | Self::Scan => &[LEVEL, "if-match", "if-none-match"],
+            Self::Put | Self::Update => &[LEVEL, CONTEXT, TTL, "if-match", "if-none-match"],
+            Self::Delete => &[LEVEL, CONTEXT, "if-match", "if-none-match"],
+            Self::Batch | Self::DeletePrefix => &[LEVEL],
+            Self::CreateBucket | Self::Document => &[],
         }
     }
 }
@@ -114,15 +160,18 @@ pub(super) fn route(method: &Method, path: &str) -> Result<Route, KvError> {
         ("HEAD", false) => Operation::Head,
         ("PUT", false) => Operation::Put,
         ("DELETE", false) => Operation::Delete,
-        (method, _) => {
-            let message = match key.is_empty() {
-                true => format!(
-                    "{method} requires a key; to create or delete a bucket, use the S3 API or \
-                     'quorate bucket'"
-                ),
-                false => {
-                    format!("{method} is not supported on a key; use GET, HEAD, PUT or DELETE")
+        ("POST", false) => Operation::Update,
+        ("POST", true) => Operation::Batch,
+        ("DELETE", true) => Operation::DeletePrefix,
+        ("PUT", true) => Operation::CreateBucket,
+        (method, is_bucket) => {
+            let message = match is_bucket {
+                true => {
+                    format!("{method} is not supported on a bucket; use GET, PUT, POST or DELETE")
                 }
+                false => format!(
+                    "{method} is not supported on a key; use GET, HEAD, PUT, POST or DELETE"
+                ),
             };
             return Err(KvError::new(Kind::MethodNotAllowed, message));
         }
@@ -156,8 +205,8 @@ mod tests {
             (Method::GET, "/", Kind::NoSuchPath),
             (Method::GET, "/kv/v1", Kind::NoSuchPath),
             (Method::GET, "/kv/v2/b/k", Kind::NoSuchPath),
-            (Method::PUT, "/kv/v1/b", Kind::MethodNotAllowed),
-            (Method::POST, "/kv/v1/b/k", Kind::MethodNotAllowed),
+            (Method::HEAD, "/kv/v1/b", Kind::MethodNotAllowed),
+            (Method::PATCH, "/kv/v1/b/k", Kind::MethodNotAllowed),
         ] {
             assert_eq!(route(&method, path).unwrap_err().kind, kind, "{method} {path}");
         }

@@ -4,43 +4,50 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use serde::Serialize;
 
 use crate::auth::RequestParts;
-use crate::catalog::{Catalog, KvEntry, KvPage, KvRead, KvScan, kv_after_prefix, kv_context_scope};
+use crate::catalog::{KvListed, KvListedPage, KvListing, KvScan, KvTag, KvType, kv_after_prefix};
+use crate::codec::murmur128;
+use crate::env::UnixMillis;
 use crate::registry::BucketRecord;
-use crate::replication::Level;
-use crate::types::{KEY_BYTES_MAX, Key};
+use crate::registry::settings::KvMode;
+use crate::types::KEY_BYTES_MAX;
 
+use super::call::Call;
+use super::documents::ContentsDocument;
 use super::error::{Kind, KvError};
+use super::headers::{self, format_tag};
 use super::response::{self, KvResponse, format_timestamp};
-use super::value::SiblingDocument;
+use super::value::{ReadTarget, is_unmodified};
+use super::waiting::Observation;
 
 /// The default number of entries in a page.
 pub(super) const LIMIT_DEFAULT: usize = 100;
 /// The maximum number of entries in a page.
 pub(super) const LIMIT_MAX: usize = 1_000;
-/// The limit on the total size of the values in a page, in bytes.
-pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
-/// The maximum number of concurrent reads for a page with values.
-const READS_MAX: usize = 4;
+/// The maximum number of entries in a range that a reader waits for.
+const WAIT_ENTRIES_MAX: usize = 10_000;
 /// The format version, which is the first byte of a pagination token.
 const TOKEN_FORMAT: u8 = 1;
+/// The first byte of a pagination token for a scan in reverse.
+const REVERSE_TOKEN_FORMAT: u8 = 2;
 
 /// The parsed query parameters of a scan.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ScanQuery {
     prefix: Bytes,
     pub(super) delimiter: Option<Bytes>,
     from: Bytes,
+    end: Option<Bytes>,
+    is_reversed: bool,
     limit: usize,
     values: Values,
 }
 
 /// Whether a page includes the values of its keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Values {
     Included,
     Omitted,
@@ -61,27 +68,39 @@ impl ScanQuery {
                 )?
             }
         };
-        let values = match parameter("values") {
-            None | Some("false") => Values::Omitted,
-            Some("true") => Values::Included,
-            Some(other) => {
-                return Err(invalid(format!("values must be true or false, not '{other}'")));
+        let flag = |name: &str| match parameter(name) {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(other) => Err(invalid(format!("{name} must be true or false, not '{other}'"))),
+        };
+        let values = if flag("values")? { Values::Included } else { Values::Omitted };
+        let (prefix, is_reversed) = (text("prefix"), flag("reverse")?);
+        let [delimiter, mut end] = ["delimiter", "end"].map(|it| parameter(it).map(|_| text(it)));
+        let mut from = match (parameter("after"), parameter("from")) {
+            (Some(_), Some(_)) => {
+                return Err(invalid("the parameters from and after cannot be combined".into()));
             }
+            (Some(after), None) => after_key(after, &prefix, delimiter.as_deref())?,
+            (None, _) => text("from"),
         };
-        let prefix = text("prefix");
-        let delimiter = parameter("delimiter").map(|text| Bytes::copy_from_slice(text.as_bytes()));
-        let starts = ["from", "after", "token"].iter().filter(|name| parameter(name).is_some());
-        if starts.count() > 1 {
-            return Err(invalid(
-                "only one of the parameters from, after and token can be specified".into(),
-            ));
+        match parameter("token") {
+            Some(token) if is_reversed => {
+                end = end.into_iter().chain([decode_position(token, REVERSE_TOKEN_FORMAT)?]).min();
+            }
+            Some(token) => from = from.max(decode_token(token)?),
+            None => {}
         }
-        let from = match (parameter("after"), parameter("token")) {
-            (Some(after), _) => after_key(after, &prefix, delimiter.as_deref())?,
-            (None, Some(token)) => decode_token(token)?,
-            (None, None) => text("from"),
-        };
-        Ok(Self { prefix, delimiter, from, limit, values })
+        Ok(Self { prefix, delimiter, from, end, is_reversed, limit, values })
+    }
+
+    pub(super) fn prefix_text(&self) -> String {
+        String::from_utf8_lossy(&self.prefix).into_owned()
+    }
+
+    pub(super) fn listing(&self) -> KvListing {
+        let Self { prefix, delimiter, from, end, is_reversed, limit, values } = self.clone();
+        let scan = KvScan { prefix, delimiter, from, max: limit };
+        KvListing { scan, end, is_reversed, has_values: values == Values::Included }
     }
 }
 
@@ -105,18 +124,27 @@ fn after_key(after: &str, prefix: &[u8], delimiter: Option<&[u8]>) -> Result<Byt
 }
 
 pub(super) fn token(next: &[u8]) -> String {
-    URL_SAFE_NO_PAD.encode([&[TOKEN_FORMAT], next].concat())
+    encode_position(next, TOKEN_FORMAT)
+}
+
+fn encode_position(next: &[u8], format: u8) -> String {
+    URL_SAFE_NO_PAD.encode([&[format], next].concat())
 }
 
 pub(super) fn decode_token(text: &str) -> Result<Bytes, KvError> {
+    decode_position(text, TOKEN_FORMAT)
+}
+
+fn decode_position(text: &str, format: u8) -> Result<Bytes, KvError> {
     let bytes = URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
     match bytes.split_first() {
-        Some((&TOKEN_FORMAT, next)) if next.len() <= KEY_BYTES_MAX + 1 => {
+        Some((first, next)) if *first == format && next.len() <= KEY_BYTES_MAX + 1 => {
             Ok(Bytes::copy_from_slice(next))
         }
         _ => Err(KvError::new(
             Kind::InvalidRequest,
-            "invalid pagination token; use the 'next' value of the previous page",
+            "invalid pagination token; use the 'next' value of the previous page, with the same \
+             parameters",
         )),
     }
 }
@@ -127,7 +155,9 @@ pub(super) fn decode_token(text: &str) -> Result<Bytes, KvError> {
 pub(super) struct PageDocument<'a> {
     /// The bucket name.
     bucket: &'a str,
-    /// The keys and common prefixes, in byte order.
+    /// The mode of the bucket.
+    kv: KvMode,
+    /// The keys and common prefixes, in byte order or in its reverse.
     entries: Vec<EntryDocument>,
     /// The `token` for the next page; `null` after the last page.
     next: Option<String>,
@@ -158,124 +188,135 @@ struct KeyDocument {
     bytes: u64,
     /// The timestamp of the newest value: Unix milliseconds, a logical counter and the node ID.
     stamp: String,
-    /// The key's causal context; present only with `values=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    context: Option<String>,
-    /// The key's values; present only with `values=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    values: Option<Vec<SiblingDocument>>,
+    /// The contents of the key.
+    #[serde(flatten)]
+    contents: ContentsDocument,
+}
+
+/// The entity tag of a sequence of entries, and the facts about them that a waiting reader needs.
+#[derive(Default)]
+struct RangeSummary {
+    hash: u128,
+    entries: usize,
+    next_expiry: Option<UnixMillis>,
+}
+
+impl RangeSummary {
+    fn add(&mut self, page: &KvListedPage) {
+        for entry in &page.entries {
+            let (name, tag, expires) = match entry {
+                KvListed::Key(key, summary, _) => {
+                    (key.as_bytes(), summary.tag.0, summary.next_expiry)
+                }
+                KvListed::Prefix(prefix) => (&prefix[..], 0, None),
+            };
+            self.hash =
+                murmur128(&[&self.hash.to_le_bytes()[..], &tag.to_le_bytes(), name].concat());
+            self.next_expiry = self.next_expiry.into_iter().chain(expires).min();
+        }
+        self.entries += page.entries.len();
+    }
 }
 
 /// Returns one page of keys.
 ///
 /// # Errors
 /// Returns an error if a parameter is invalid or too few replicas respond.
-pub(super) async fn scan(
-    (catalog, bucket): (&Catalog, &BucketRecord),
-    parts: &RequestParts,
-    level: Level,
-) -> Result<KvResponse, KvError> {
-    let query = ScanQuery::parse(parts)?;
-    let scan = KvScan {
-        prefix: query.prefix,
-        delimiter: query.delimiter,
-        from: query.from,
-        max: query.limit,
-    };
-    let page = catalog.kv().scan(bucket, level, &scan).await?;
-    let mut served = page.served;
-    let (entries, next) = match query.values {
-        Values::Omitted => (page.entries.iter().map(entry_document).collect(), page.next),
-        Values::Included => {
-            let (entries, next, degraded) = with_values((catalog, bucket), level, page).await?;
-            served.degraded |= degraded;
-            (entries, next)
+pub(super) async fn scan(call: Call<'_>, parts: &RequestParts) -> Result<KvResponse, KvError> {
+    let (query, conditions) = (ScanQuery::parse(parts)?, headers::conditions(&parts.headers)?);
+    let page = call.catalog.kv().list(call.bucket, call.level, query.listing()).await?;
+    let mut summary = RangeSummary::default();
+    summary.add(&page);
+    // An incomplete page must not have the tag of a range that ends with it.
+    let tag = KvTag(summary.hash ^ u128::from(page.next.is_some()));
+    let reply = render(call.bucket, &query, &page, tag)?;
+    Ok(if is_unmodified(&conditions, Some(tag))? { response::not_modified(&reply) } else { reply })
+}
+
+/// Reads the first page of a range, with an entity tag that covers the whole range.
+///
+/// # Errors
+/// Returns an error if the range has too many entries or too few replicas respond.
+pub(super) async fn observe_range(
+    (catalog, bucket, level): ReadTarget<'_>,
+    query: &ScanQuery,
+) -> Result<Observation, KvError> {
+    let first = catalog.kv().list(bucket, level, query.listing()).await?;
+    let (mut summary, mut next) = (RangeSummary::default(), first.next.clone());
+    summary.add(&first);
+    while let Some(position) = next.filter(|_| summary.entries <= WAIT_ENTRIES_MAX) {
+        let mut rest = ScanQuery { limit: LIMIT_MAX, values: Values::Omitted, ..query.clone() };
+        match query.is_reversed {
+            true => rest.end = Some(position),
+            false => rest.from = position,
         }
-    };
-    let next = next.map(|next| token(&next));
-    let document = PageDocument { bucket: bucket.name.as_str(), entries, next };
+        let page = catalog.kv().list(bucket, level, rest.listing()).await?;
+        summary.add(&page);
+        next = page.next;
+    }
+    let (exists, next_expiry) = (summary.entries > 0, summary.next_expiry);
+    let tag = KvTag(summary.hash);
+    if summary.entries > WAIT_ENTRIES_MAX {
+        let response = Err(KvError::invalid(format!(
+            "cannot wait for a range with more than {WAIT_ENTRIES_MAX} entries; use a longer prefix"
+        )));
+        return Ok(Observation { tag: None, exists, next_expiry, response });
+    }
+    Ok(Observation {
+        tag: Some(tag),
+        exists,
+        next_expiry,
+        response: render(bucket, query, &first, tag),
+    })
+}
+
+fn render(
+    bucket: &BucketRecord,
+    query: &ScanQuery,
+    page: &KvListedPage,
+    tag: KvTag,
+) -> Result<KvResponse, KvError> {
+    let entries =
+        page.entries.iter().map(|it| entry_document(bucket, it)).collect::<Result<_, _>>()?;
+    let format = if query.is_reversed { REVERSE_TOKEN_FORMAT } else { TOKEN_FORMAT };
+    let next = page.next.as_ref().map(|next| encode_position(next, format));
+    let document =
+        PageDocument { bucket: bucket.name.as_str(), kv: bucket.settings.kv, entries, next };
     let mut reply = response::json(StatusCode::OK, &document);
-    response::served(&mut reply, served);
+    response::set_header(&mut reply, "etag", &format_tag(tag));
+    response::served(&mut reply, page.served);
     Ok(reply)
 }
 
-fn entry_document(entry: &KvEntry) -> EntryDocument {
-    match entry {
-        KvEntry::Prefix(prefix) => prefix_entry(prefix),
-        KvEntry::Key { key, siblings, bytes, stamp } => EntryDocument::Key(KeyDocument {
-            key: key.as_str().to_owned(),
-            siblings: *siblings,
-            bytes: *bytes,
-            stamp: format_timestamp(*stamp),
-            context: None,
-            values: None,
-        }),
-    }
-}
-
-fn prefix_entry(prefix: &Bytes) -> EntryDocument {
-    // The delimiter is valid UTF-8 and splits keys at character boundaries, so the conversion is
-    // lossless.
-    EntryDocument::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() }
-}
-
-type PageWithValues = (Vec<EntryDocument>, Option<Bytes>, bool);
-
-/// Reads the values of a page's keys at the scan's consistency level, `READS_MAX` keys at a time.
-/// Ends the page early at `PAGE_BYTES_MAX`.
-async fn with_values(
-    (catalog, bucket): (&Catalog, &BucketRecord),
-    level: Level,
-    page: KvPage,
-) -> Result<PageWithValues, KvError> {
-    let KvPage { entries, next, .. } = page;
-    let mut reads = stream::iter(entries)
-        .map(|entry| async move {
-            let read = match &entry {
-                KvEntry::Key { key, .. } => {
-                    let found = catalog.kv().get_partial(bucket, key, level).await?;
-                    if let Some(cause) = &found.undecryptable {
-                        return Err(KvError::undecryptable(key, cause));
-                    }
-                    Some(found.read)
-                }
-                KvEntry::Prefix(_) => None,
-            };
-            Ok::<_, KvError>((entry, read))
-        })
-        .buffered(READS_MAX);
-    let (mut documents, mut bytes, mut degraded) = (Vec::new(), 0, false);
-    while let Some(read) = reads.next().await {
-        match read? {
-            (KvEntry::Prefix(prefix), _) => documents.push(prefix_entry(&prefix)),
-            (KvEntry::Key { key, .. }, Some(read)) => {
-                let size: usize = read.values.iter().map(|value| value.value.len()).sum();
-                if bytes + size > PAGE_BYTES_MAX && !documents.is_empty() {
-                    return Ok((documents, Some(key.to_bytes()), degraded));
-                }
-                bytes += size;
-                degraded |= read.served.degraded;
-                documents.extend(entry_with_values(bucket, &key, &read));
-            }
-            (KvEntry::Key { .. }, None) => {}
+fn entry_document(bucket: &BucketRecord, entry: &KvListed) -> Result<EntryDocument, KvError> {
+    let (key, summary, state) = match entry {
+        KvListed::Key(key, summary, state) => (key, summary, state),
+        // The delimiter is valid UTF-8 and splits keys at character boundaries, so the conversion is
+        // lossless.
+        KvListed::Prefix(prefix) => {
+            return Ok(EntryDocument::Prefix {
+                prefix: String::from_utf8_lossy(prefix).into_owned(),
+            });
         }
+    };
+    if let Some(cause) = state.as_ref().and_then(|state| state.undecryptable.as_ref()) {
+        return Err(KvError::undecryptable(key, cause));
     }
-    Ok((documents, next, degraded))
-}
-
-/// Builds the entry for a key and its values. Returns `None` if the key was deleted after it was
-/// listed.
-fn entry_with_values(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDocument> {
-    let newest = read.values.iter().map(|value| value.stamp).max()?;
-    let context = read.context.as_ref();
-    let scope = kv_context_scope(bucket, key);
-    Some(EntryDocument::Key(KeyDocument {
+    let contents = match state {
+        Some(state) => ContentsDocument::of((bucket, key), state),
+        None => ContentsDocument {
+            etag: Some(format_tag(summary.tag)),
+            expires: summary.expires.map(|expires| expires.0),
+            kind: (summary.kind != KvType::Bytes).then(|| summary.kind.name()),
+            ..ContentsDocument::default()
+        },
+    };
+    Ok(EntryDocument::Key(KeyDocument {
         key: key.as_str().to_owned(),
-        siblings: read.values.len(),
-        bytes: read.values.iter().map(|value| value.value.len() as u64).sum(),
-        stamp: format_timestamp(newest),
-        context: context.and_then(|context| context.encode(&scope).ok()),
-        values: Some(read.values.iter().map(SiblingDocument::of).collect()),
+        siblings: state.as_ref().map_or(summary.items, |state| state.items.len()),
+        bytes: summary.bytes,
+        stamp: format_timestamp(summary.stamp),
+        contents,
     }))
 }
 

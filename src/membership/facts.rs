@@ -33,7 +33,10 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = IDENTITY_REVISION;
+pub const CURRENT_REVISION: u32 = OUTBOX_REVISION;
+/// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of
+/// the key-value API.
+pub const OUTBOX_REVISION: u32 = 4;
 /// The feature revision that introduced users, roles, sessions, rate limits, access logging,
 /// websites and appends.
 pub const IDENTITY_REVISION: u32 = 3;
@@ -59,3 +62,6 @@ pub const REENCODING: &str = "reencoding";
 pub const REENCODING_ACTIVE: &str = "active";
 /// The value of [`REENCODING`] while the job is halted or failing.
 pub const REENCODING_STUCK: &str = "stuck";
+/// The overdue changes that the node must deliver, by target, as JSON. The value is empty if there
+/// are none.
+pub const BACKLOGS: &str = "backlogs";

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use futures_util::FutureExt;
 
+use crate::audit::Recorder;
 use crate::console::{Api, Console, ConsoleConfig, S3Ports};
 use crate::federation::Federation;
 use crate::membership::AgreedClock;
@@ -20,6 +21,8 @@ pub(super) struct ConsoleBackends<'a> {
     pub(super) admin: Api,
     pub(super) admin_token: &'a str,
     pub(super) s3: Api,
+    pub(super) kv: Api,
+    pub(super) recorder: Recorder,
     pub(super) federation: Arc<Federation>,
 }
 
@@ -38,7 +41,7 @@ pub(super) fn handlers(
     node: &Node,
     backends: ConsoleBackends<'_>,
 ) -> ConsoleHandlers {
-    let ConsoleBackends { admin, admin_token, s3, federation } = backends;
+    let ConsoleBackends { admin, admin_token, s3, kv, recorder, federation } = backends;
     let console = Console::new(ConsoleConfig {
         catalog: node.catalog.clone(),
         admin: admin.clone(),
@@ -55,6 +58,8 @@ pub(super) fn handlers(
         }),
         entropy: Arc::clone(&node.seams.entropy),
     })
+    .with_kv(kv)
+    .with_recorder(recorder)
     .with_federation(federation);
     let shared = console.clone();
     ConsoleHandlers {

@@ -7,6 +7,7 @@
 //!    startup, and passed down.
 //! 2. A node serves no request until it has recovered its identity, its tables and its segments.
 
+mod brokers;
 pub mod config;
 
 mod addresses;
@@ -14,19 +15,23 @@ mod admin;
 mod audit;
 mod certificates;
 mod console;
+mod deliveries;
 mod discovery;
 mod disk_watcher;
 mod disks;
 mod federation;
 mod full_disk_detector;
+mod imports;
 mod layout_overrides;
 mod listeners;
 mod memory;
 mod metrics;
 mod minio_admin;
 mod minio_volume;
+mod notifications;
 mod peer_readiness;
 mod peers;
+mod placements;
 mod preflight;
 mod provisioning;
 mod quorum;
@@ -38,6 +43,7 @@ mod rpc_dispatcher;
 mod s3_port;
 mod secrets;
 mod serve;
+mod sites;
 mod sizes;
 mod start;
 mod vault;
@@ -46,6 +52,7 @@ mod workers;
 
 pub use preflight::preflight;
 pub use rejoin::EmptyDirectory;
+pub(crate) use serve::serve_with_webhooks;
 pub use serve::{ServeOptions, serve};
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
 

@@ -48,6 +48,7 @@ pub(super) struct ProvisioningTask {
     pub(super) expect: u32,
     pub(super) peers: Vec<HostPort>,
     pub(super) resources: InitialResources,
+    pub(super) webhooks: Vec<crate::registry::Target>,
     pub(super) ready: oneshot::Sender<()>,
 }
 
@@ -82,7 +83,7 @@ fn count_nodes(peers: &[PeerState], expect: usize) -> NodeCount {
 impl AdminBackend {
     /// Provisions the cluster, and retries until every requested resource exists.
     pub(super) async fn provision(self: Arc<Self>, task: ProvisioningTask) {
-        let ProvisioningTask { expect, peers, resources, ready } = task;
+        let ProvisioningTask { expect, peers, resources, webhooks, ready } = task;
         let clock = Arc::clone(&self.node.seams.clock);
         if expect > 0 {
             self.initialize_when_complete(usize::try_from(expect).unwrap_or(usize::MAX), &peers)
@@ -93,10 +94,14 @@ impl AdminBackend {
             self.turn_on_encryption().await;
         }
         let mut attempts = 0;
-        while let Err(error) = self.create_resources(&resources).await {
+        while let Err(error) = self
+            .create_resources(&resources)
+            .await
+            .and(self.node.provision_targets(&webhooks).await)
+        {
             attempts += 1;
             if attempts == ATTEMPTS_BEFORE_READY {
-                tracing::warn!(%error, "failed to create the root credential or an initial bucket; retrying");
+                tracing::warn!(%error, "failed to create the root credential, an initial bucket or a webhook; retrying");
                 self.is_provisioned.store(true, Ordering::Relaxed);
             }
             clock.sleep(RETRY_DELAY).await;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::blob::{BLOB_SERVICE, Blobs};
 use crate::catalog::Catalog;
+use crate::events::{WATCH_SERVICE, WatchHub};
 use crate::membership::{MEMBERSHIP_SERVICE, Membership};
 use crate::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
@@ -15,7 +16,7 @@ use crate::net::{
 use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use crate::registry::REGISTRY_SERVICE;
 use crate::replication::{
-    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair,
+    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
 };
 use crate::topology::{TOPOLOGY_SERVICE, Topology};
 
@@ -28,6 +29,7 @@ pub(super) struct RpcDispatcher {
     pub(super) repair: Arc<Repair>,
     pub(super) topology: Topology,
     pub(super) object_monitor: Arc<ObjectMonitor>,
+    pub(super) watch_hub: WatchHub,
     /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
     pub(super) large_calls: LargeCallServer,
@@ -45,11 +47,13 @@ impl Handler for RpcDispatcher {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
             REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
+            TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
             REGISTRY_SERVICE => self.catalog.serve(request).await.map(inline_response),
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
+            WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }
     }

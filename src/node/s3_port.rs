@@ -8,9 +8,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, Response};
 
+use crate::client::outbound::boxed_body;
 use crate::iam::{IamFrontend, reject_s3_control};
 use crate::minio_admin::MinioAdminFrontend;
 use crate::s3::S3Frontend;
+use crate::sites::Sites;
+
+use super::placements::SiteFrontends;
 
 /// The frontends that share the S3 port. Clones are cheap and share their state.
 #[derive(Clone)]
@@ -21,11 +25,21 @@ pub(super) struct S3Port {
     pub(super) iam: IamFrontend,
     /// The MinIO admin API.
     pub(super) minio_admin: Arc<MinioAdminFrontend>,
+    /// The calls of other sites.
+    pub(super) sites: Sites,
+    /// The requests that other sites forward or replicate.
+    pub(super) frontends: Arc<SiteFrontends>,
 }
 
 impl S3Port {
     /// Handles one request with the frontend that recognizes it.
     pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
+        if Sites::is_call(&request) {
+            return Box::pin(self.sites.serve(request.map(boxed_body))).await.map(Body::new);
+        }
+        if self.frontends.placements.recognizes(&request) {
+            return Box::pin(self.frontends.handle_site(request)).await;
+        }
         if self.iam.recognizes(&request) {
             return self.iam.handle(request).await;
         }

@@ -24,6 +24,7 @@ use crate::iam::{IamConfig, IamFrontend};
 use crate::kv::{KvConfig, KvFrontend};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
+use crate::registry::Target;
 use crate::replication::{HintLimits, RepairSettings, Timeouts};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Frontend};
@@ -45,6 +46,7 @@ use super::layout_overrides::warn_about_overrides;
 use super::listeners::HttpListeners;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
+use super::placements::SiteFrontends;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
@@ -61,7 +63,7 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The key of the local row that stores the last advertised address.
 const ADVERTISED: &[u8] = b"advertised";
 /// The derivation label of the key that encrypts stored credentials and encryption keys.
-const STORED_SECRETS: &str = "stored secrets";
+pub(super) const STORED_SECRETS: &str = "stored secrets";
 /// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
 const CONNECTIONS_MIN: usize = 16;
 /// Divisor for the admin port's share of the connection budget. That share is reserved regardless
@@ -98,6 +100,14 @@ pub struct ServeOptions {
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
 pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
+    serve_with_webhooks(options, Vec::new()).await
+}
+
+/// Runs a node like [`serve`], and stores `webhooks` as targets before the node reports ready.
+pub(crate) async fn serve_with_webhooks(
+    options: ServeOptions,
+    webhooks: Vec<Target>,
+) -> anyhow::Result<()> {
     options.config.check()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
@@ -109,7 +119,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
             tracing::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(options, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, webhooks, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     running.stop().await;
@@ -126,7 +136,11 @@ struct RunningNode {
 }
 
 impl RunningNode {
-    async fn start(options: ServeOptions, hangups: Signal) -> anyhow::Result<Self> {
+    async fn start(
+        options: ServeOptions,
+        webhooks: Vec<Target>,
+        hangups: Signal,
+    ) -> anyhow::Result<Self> {
         let ServeOptions {
             config,
             drawn: generated,
@@ -168,6 +182,8 @@ impl RunningNode {
         .await
         .context("cannot start the node")?;
         configure_background_work(&config, &node)?;
+        super::sites::start(&node);
+        super::deliveries::start(&node);
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let logs = RequestLogs::start(&config, &node).await?;
@@ -181,6 +197,7 @@ impl RunningNode {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
             resources: initial_resources,
+            webhooks,
             ready,
         };
         node_environment
@@ -214,6 +231,7 @@ impl RunningNode {
 
     async fn stop(self) {
         tracing::info!("shutdown started; waiting for in-flight requests");
+        self.node.watch_hub.close();
         let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
@@ -405,11 +423,16 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     }
 }
 
-/// Applies the settings for healing and range splits, and starts packing and the Vault watcher.
+/// Applies the settings for healing and range splits, and starts packing, the notifier and the
+/// Vault watcher.
 fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()> {
     node.topology.configure_healing(config.repair.healing());
+    node.publish_s3_address(config.s3.listen);
     node.topology.set_split_size(config.index.split_size);
     node.start_packing(config.packing.settings());
+    node.start_notifier(config);
+    node.start_key_expiry();
+    node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);
         node.catalog.rely_on_keeper(vault);
@@ -462,14 +485,15 @@ async fn listen(
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
-    let s3 = open_client_ports(&mut listeners, config, backends, certificate).await?;
+    let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes(
         Arc::clone(admin_backend) as Arc<_>,
         admin_backend.secrets.admin_token(token.reveal()),
     ));
-    let backends =
-        ConsoleBackends { admin: Api::new(admin), admin_token: token.reveal(), s3, federation };
+    let (admin, admin_token, recorder) =
+        (Api::new(admin), token.reveal(), listeners.recorder.clone());
+    let backends = ConsoleBackends { admin, admin_token, s3, kv, recorder, federation };
     let ConsoleHandlers { with_admin, console_only } =
         console::handlers(config, &admin_backend.node, backends);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
@@ -482,14 +506,14 @@ async fn listen(
     Ok(listeners.servers)
 }
 
-/// Starts the listeners of the S3 and key-value APIs, and returns the S3 handler for the console to
+/// Starts the listeners of the S3 and key-value APIs, and returns their handlers for the console to
 /// call.
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
     (node, health, federation): (&Arc<Node>, Arc<dyn Health>, Arc<Federation>),
     certificate: Option<&Tls>,
-) -> anyhow::Result<Api> {
+) -> anyhow::Result<(Api, Api)> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let entropy = &node.seams.entropy;
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
@@ -509,7 +533,9 @@ async fn open_client_ports(
             requests_max: listeners.limits.requests_max,
             bodies_max: max_concurrent_bodies(config),
         },
-    );
+    )
+    .with_notifier(node.notifier.get().cloned())
+    .with_watch_hub(node.watch_hub.clone());
     let rate_limiter = frontend.rate_limiter();
     super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
     let iam = IamFrontend::new(
@@ -522,29 +548,33 @@ async fn open_client_ports(
         },
     );
     let minio_admin = super::minio_admin::frontend(config, node, &clock);
-    let port = S3Port { s3: frontend, iam, minio_admin };
+    let kv = KvFrontend::new(
+        node.catalog.clone(),
+        KvConfig {
+            region: config.s3.region.clone(),
+            root_domains: config.s3.root_domains.clone(),
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(entropy),
+        },
+    )
+    .with_rate_limiter(rate_limiter)
+    .with_settings(&listeners.limits, config.s3.default_level)
+    .with_watch_hub(node.watch_hub.clone());
+    let frontends = SiteFrontends::new(node, frontend.clone(), kv);
+    let sites = node.sites().clone();
+    let port = S3Port { s3: frontend, iam, minio_admin, sites, frontends: Arc::clone(&frontends) };
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
         listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
     }
-    let frontend = KvFrontend::new(
-        node.catalog.clone(),
-        KvConfig {
-            region: config.s3.region.clone(),
-            root_domains: config.s3.root_domains.clone(),
-            clock,
-            entropy: Arc::clone(entropy),
-        },
-    )
-    .with_rate_limiter(rate_limiter);
     let kv = proxies.unveil(move |request| {
-        let frontend = frontend.clone();
-        async move { frontend.handle(request).await }
+        let frontends = Arc::clone(&frontends);
+        async move { frontends.handle_kv(request).await }
     });
     listeners.open("kv", config.kv.listen, None, kv.clone()).await?;
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {
-        listeners.open("kv.tls", address, Some(tls.clone()), kv).await?;
+        listeners.open("kv.tls", address, Some(tls.clone()), kv.clone()).await?;
     }
-    Ok(Api::new(s3))
+    Ok((Api::new(s3), Api::new(kv)))
 }

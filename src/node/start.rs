@@ -7,13 +7,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
+use crate::bucket_replication::Replicator;
 use crate::catalog::{
     BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
     GcSettings, StorageClasses,
 };
 use crate::causality::HybridTime;
 use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
+use crate::events::WatchHub;
 use crate::http::Tls;
+use crate::import::Importer;
 use crate::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
     MembershipState, initial_facts,
@@ -107,6 +110,23 @@ pub struct NodeEnvironment {
     pub mounts: Arc<dyn Mounts>,
     /// The store for the metadata tables.
     pub meta: Arc<dyn MetaStore>,
+}
+
+impl NodeEnvironment {
+    fn for_membership(
+        &self,
+        transport: Arc<dyn Transport>,
+        gossip: Arc<dyn Gossip>,
+    ) -> MembershipEnvironment {
+        MembershipEnvironment {
+            clock: Arc::clone(&self.clock),
+            entropy: Arc::clone(&self.entropy),
+            tasks: Arc::clone(&self.tasks),
+            transport,
+            gossip,
+            disk: Arc::clone(&self.disk),
+        }
+    }
 }
 
 /// An error that prevented a node from starting.
@@ -215,13 +235,30 @@ pub struct Node {
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
+    /// The sender of event notifications, which is set before the dispatcher starts.
+    pub(super) notifier: OnceLock<crate::events::Notifier>,
+    /// The sites, which [`Node::sites`] creates.
+    pub(super) sites: OnceLock<crate::sites::Sites>,
+    /// The data plane of sites, which [`Node::placements`] creates.
+    pub(super) placements: OnceLock<Arc<crate::sites::Placements>>,
+    /// The replicator of buckets, which is set when the dispatcher starts.
+    pub(super) replicator: OnceLock<Arc<Replicator>>,
     /// The monitor that counts degraded, unreadable and lost objects.
     pub object_monitor: Arc<ObjectMonitor>,
+    /// The feed of changes for listeners and waiting reads.
+    pub watch_hub: WatchHub,
+    /// The component that imports buckets, which is set before the listeners open.
+    pub(super) importer: OnceLock<Arc<Importer>>,
     /// The background workers.
     pub(super) workers: Workers,
 }
 
 impl Node {
+    /// Starts the worker that deletes the expired keys of the key-value API.
+    pub fn start_key_expiry(&self) {
+        self.workers.start([self.catalog.expiry_worker()]);
+    }
+
     /// Recovers the on-disk state, wires the components together, and starts serving peers. No
     /// background worker runs until the wiring is complete.
     ///
@@ -265,24 +302,14 @@ impl Node {
         let hints = Hints::new(coordinator.clone(), Arc::new(blobs.clone()));
         let factors = replication_factor_range(registry.clone());
         let repair = Repair::open(coordinator.clone(), hints.clone(), settings.repair, factors)?;
-        let membership = Membership::new(
-            MembershipEnvironment {
-                clock: Arc::clone(&environment.clock),
-                entropy: Arc::clone(&environment.entropy),
-                tasks: Arc::clone(&environment.tasks),
-                transport: Arc::clone(&transport),
-                gossip,
-                disk: Arc::clone(&environment.disk),
-            },
-            identity,
-            holder,
-            membership_state,
-        );
+        let for_membership = environment.for_membership(Arc::clone(&transport), gossip);
+        let membership = Membership::new(for_membership, identity, holder, membership_state);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
+            watch_hub: WatchHub::new(coordinator.clone()),
             membership,
             directory: registry,
             catalog,
@@ -295,6 +322,11 @@ impl Node {
             seams: environment,
             settings,
             certificate: OnceLock::new(),
+            notifier: OnceLock::new(),
+            importer: OnceLock::new(),
+            sites: OnceLock::new(),
+            placements: OnceLock::new(),
+            replicator: OnceLock::new(),
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();
@@ -312,6 +344,7 @@ impl Node {
             repair: Arc::clone(&self.repair),
             topology: self.topology.clone(),
             object_monitor: Arc::clone(&self.object_monitor),
+            watch_hub: self.watch_hub.clone(),
             large_calls: LargeCallServer::default(),
         }
     }

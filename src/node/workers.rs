@@ -36,7 +36,7 @@ impl Node {
         self.workers.start(self.topology.workers());
         self.workers.start([self.topology.healing_worker()]);
         self.workers.start([self.membership.worker(), self.checkpointer()]);
-        self.workers.start([self.quorum_watcher()]);
+        self.workers.start([self.quorum_watcher(), self.watch_hub.worker()]);
         self.workers.start([
             self.rebuild_worker(),
             self.vote_recovery_worker(),

@@ -57,6 +57,12 @@ impl Registry {
         {
             self.require_identity_support("policies that name users, roles or account numbers")?;
         }
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
+            &change
+            && policy.text().to_ascii_lowercase().contains("s3:listen")
+        {
+            self.require_outbox_support("policies that name s3:ListenBucketNotification")?;
+        }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }
@@ -133,11 +139,21 @@ impl Registry {
                               versioning state cannot be changed.";
                 Err(RegistryError::Lockless { reason: reason.to_owned() })
             }
+            _ if versioning == Versioning::Suspended && row.settings.subscriptions.has_copies() => {
+                let reason = "Versioning cannot be suspended while the bucket has a replication \
+                              configuration or a copy at another site.";
+                Err(RegistryError::Lockless { reason: reason.to_owned() })
+            }
             Level::Strong if versioning.is_never() => {
                 let reason =
                     "versioning cannot be disabled once it was enabled; suspend it instead"
                         .to_owned();
                 Err(RegistryError::Refused { reason })
+            }
+            _ if versioning == Versioning::Suspended && row.settings.is_active_active() => {
+                let reason = "versioning cannot be suspended in an active-active bucket; first \
+                              run 'quorate bucket set NAME --mode follow'";
+                Err(RegistryError::Refused { reason: reason.to_owned() })
             }
             Level::Strong => Ok(BucketRow { versioning, ..row.clone() }),
             level => Err(RegistryError::Unversionable { level }),

@@ -20,7 +20,8 @@ use super::records::{
 use super::replicated_tables::{MissedMembers, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
-use super::settings::BucketSettings;
+use super::settings::{BucketSettings, Placement};
+use super::subscriptions::check_subscriptions;
 
 /// Default replication factor of a bucket.
 const DEFAULT_REPLICATION_FACTOR: u8 = 3;
@@ -70,7 +71,7 @@ impl CreateBucket {
     }
 
     /// Validates the replication factor, the level and the object lock flag.
-    fn validate(&self) -> Result<(), RegistryError> {
+    pub(super) fn validate(&self) -> Result<(), RegistryError> {
         let (n, level) = (self.n(), self.level());
         if !(1..=MAX_REPLICATION_FACTOR).contains(&n) {
             let reason = format!(
@@ -86,7 +87,7 @@ impl CreateBucket {
     }
 
     /// Builds the row for a new bucket, assuming that its name has never been used.
-    fn row(&self, context: &NodeContext) -> BucketRow {
+    pub(super) fn row(&self, context: &NodeContext) -> BucketRow {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
             version: Version::unminted(),
@@ -159,6 +160,13 @@ impl Registry {
                 row.settings = Arc::new(BucketSettings { codes, ..(*row.settings).clone() });
             }
             None => {}
+        }
+        if let Some(site) = self.site_name() {
+            let settings = Arc::make_mut(&mut row.settings);
+            settings.placement.get_or_insert_with(|| Box::new(Placement::at(&site)));
+            settings.apply_placement(&site);
+            settings.subscriptions.assign_ids(row.epoch, row.created);
+            check_subscriptions(&settings.subscriptions, row.level)?;
         }
         self.replace(existing.as_ref(), &row, Propagation::Quorum).await.map(drop)
     }

@@ -17,6 +17,7 @@ use crate::replication::{
 use crate::store::Rows;
 use crate::types::BucketId;
 
+use super::documents::{DocumentIndex, is_document_row};
 use super::iam::{IdentityIndex, is_account_row};
 use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
@@ -28,6 +29,7 @@ use super::secret_rotation::ROTATION_MARKER_ID;
 use super::settings::policy::AccountNumber;
 use super::settings::{Quota, RateLimits};
 use super::shards::bucket_of;
+use super::site_rows::SiteIndex;
 
 /// Stored row of a bucket, with the record derived from it.
 struct CachedBucket {
@@ -43,6 +45,8 @@ struct Tables {
     names: BTreeMap<BucketId, String>,
     /// Names of the buckets that have server access logging enabled.
     logged: BTreeSet<String>,
+    /// Names of the buckets that have subscriptions.
+    subscribed: BTreeSet<String>,
     /// Credential rows by access key ID. The decrypted credential is `None` if the secret cannot be
     /// decrypted.
     credentials: BTreeMap<String, (CredentialRow, Option<Arc<Credential>>)>,
@@ -63,6 +67,8 @@ pub struct RegistryCache {
     tables: RwLock<Tables>,
     secrets: SecretBox,
     identities: IdentityIndex,
+    sites: SiteIndex,
+    documents: DocumentIndex,
 }
 
 impl RegistryCache {
@@ -82,15 +88,24 @@ impl RegistryCache {
 
     /// Creates an empty view.
     pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
-        Arc::new(Self { tables: RwLock::default(), secrets, identities: IdentityIndex::default() })
+        let (tables, identities, documents, sites) = <_>::default();
+        Arc::new(Self { tables, secrets, identities, documents, sites })
     }
 
     pub(super) fn secrets(&self) -> &SecretBox {
         &self.secrets
     }
 
+    pub(super) const fn documents(&self) -> &DocumentIndex {
+        &self.documents
+    }
+
     pub(super) const fn identities(&self) -> &IdentityIndex {
         &self.identities
+    }
+
+    pub(super) const fn sites(&self) -> &SiteIndex {
+        &self.sites
     }
 
     /// Returns the watchers that apply every committed change of the registry tables to this view.
@@ -119,6 +134,7 @@ impl RegistryCache {
         for record in records {
             self.apply_one(&mut tables, table, record);
         }
+        self.sites.note_change();
         if table == TableId::Credentials {
             let mut live = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
             tables.is_locked =
@@ -156,8 +172,10 @@ impl RegistryCache {
         }
         let id = row.access_key_id.clone();
         let mut decrypted = self.secrets.open(&id, &row.sealed_secret);
-        if is_account_row(&id) {
-            // The identity index has the contents.
+        self.documents.apply(&row, decrypted.as_deref().ok());
+        self.sites.apply(&row, decrypted.as_deref().ok());
+        if is_account_row(&id) || is_document_row(&id) {
+            // The identity index or the document index has the contents.
             decrypted = decrypted.map(|_| String::new());
         }
         if let Err(error) = &decrypted
@@ -207,6 +225,11 @@ impl RegistryCache {
     /// Returns whether any bucket has server access logging enabled.
     pub(super) fn has_access_logging(&self) -> bool {
         !self.tables.read().logged.is_empty()
+    }
+
+    /// Returns whether any bucket has subscriptions.
+    pub(super) fn has_subscriptions(&self) -> bool {
+        !self.tables.read().subscribed.is_empty()
     }
 
     /// Returns the names of the buckets whose rows satisfy `predicate`.
@@ -383,6 +406,11 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
         tables.logged.insert(name.clone());
     } else {
         tables.logged.remove(&name);
+    }
+    if row.state != BucketState::Deleted && !row.settings.subscriptions.is_empty() {
+        tables.subscribed.insert(name.clone());
+    } else {
+        tables.subscribed.remove(&name);
     }
     let record = Arc::new(row.record());
     tables.buckets.insert(name, CachedBucket { row, record });

@@ -6,6 +6,7 @@ use crate::env::Entropy;
 use crate::replication::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
+use super::documents::is_document_row;
 use super::error::RegistryError;
 use super::iam::is_account_row;
 use super::named_keys::is_named_key_id;
@@ -178,9 +179,10 @@ impl Registry {
     /// [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
         // An account whose row was encrypted with a lost secret could otherwise never have users again.
-        let is_lost_account =
-            is_account_row(access_key_id) && self.cache.entry(access_key_id).is_none();
-        if is_named_key_id(access_key_id) && !is_lost_account {
+        // The same applies to the name of a document.
+        let is_lost = (is_account_row(access_key_id) || is_document_row(access_key_id))
+            && self.cache.entry(access_key_id).is_none();
+        if is_named_key_id(access_key_id) && !is_lost {
             return Err(RegistryError::NoSuchCredential);
         }
         self.delete_credential_row(access_key_id).await?;

@@ -27,6 +27,8 @@ use super::records::{BucketName, BucketRecord};
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
+use super::settings::Purpose;
+use super::site_link::DeletingSite;
 
 /// Interval between scans for interrupted deletions.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
@@ -51,8 +53,21 @@ impl Registry {
     /// bucket has a sloppy level, or if it had one and its replicas have not been verified in sync
     /// since.
     pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
+        if let Some(link) = self.site_link()?
+            && link.prepare_deletion(bucket).await? == DeletingSite::Remote
+        {
+            return Ok(());
+        }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change(RegistryRequest::DeleteBucket { name, id }).await.map(drop)
+    }
+
+    /// Returns whether this cluster stores no data in a bucket. Writes are not fenced.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if too many members are down.
+    pub async fn is_bucket_empty(&self, bucket: &BucketRecord) -> Result<bool, RegistryError> {
+        self.is_empty(&self.active_bucket_row(&bucket.name, bucket.id)?).await
     }
 
     pub(super) async fn apply_delete_bucket(
@@ -73,6 +88,16 @@ impl Registry {
         let row_lock = self.lock_row(TableId::Buckets, name.as_str()).await;
         let row = self.cache.bucket_row(name.as_str()).filter(predicate);
         let row = row.ok_or(RegistryError::NoSuchBucket)?;
+        // The bucket may look empty only because its objects have not been copied yet.
+        if row.state == BucketState::Active
+            && row.settings.subscriptions.of(Purpose::Import).next().is_some()
+        {
+            let reason = format!(
+                "the bucket is being imported; wait for the import, or ask the operator to run \
+                 'quorate bucket import cancel {name}'"
+            );
+            return Err(RegistryError::Refused { reason });
+        }
         // The epoch is incremented, because an earlier Paxos round could otherwise still commit a
         // value that only one replica had accepted.
         let epoch = row.epoch.saturating_add(1);
@@ -108,7 +133,7 @@ impl Registry {
         }
     }
 
-    async fn is_empty(&self, row: &BucketRow) -> Result<bool, RegistryError> {
+    pub(super) async fn is_empty(&self, row: &BucketRow) -> Result<bool, RegistryError> {
         let mut level = row.level;
         if row.may_be_under_replicated() {
             // At a sloppy level, any node may have acknowledged a write, and the other replicas may

@@ -32,6 +32,7 @@ use super::records::{BucketName, BucketRecord, check_level};
 use super::replicated_tables::Propagation;
 use super::rows::{BucketRow, BucketState, SLOPPY_PERIOD_OPEN};
 use super::service::Registry;
+use super::subscriptions::check_subscriptions;
 
 /// Interval between checks of buckets that have left a sloppy level.
 const TRANSITION_INTERVAL: Duration = Duration::from_secs(60);
@@ -77,6 +78,7 @@ impl Registry {
         let mut transition_epoch = None;
         let change = |row: BucketRow| {
             check_level(level, row.n)?;
+            check_subscriptions(&row.settings.subscriptions, level)?;
             if level != Level::Strong && !row.versioning.is_never() {
                 return Err(RegistryError::Unversionable { level });
             }

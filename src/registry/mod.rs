@@ -10,6 +10,8 @@
 //!    operator allows.
 
 mod access_logging;
+mod bucket_owner;
+mod bucket_renewal;
 mod bucket_settings;
 mod bucket_view;
 mod buckets;
@@ -17,8 +19,12 @@ mod cache;
 mod changes;
 mod credentials;
 mod deletion;
+mod documents;
+mod entries;
+mod entry_swap;
 mod error;
 mod exchange;
+mod export;
 mod fencing;
 mod freshness;
 pub mod iam;
@@ -29,6 +35,8 @@ mod named_keys;
 mod rate_limits;
 mod records;
 mod replicated_tables;
+mod replication_rules;
+mod restore;
 mod root;
 mod rows;
 mod secret_box;
@@ -36,13 +44,21 @@ mod secret_rotation;
 mod service;
 pub mod settings;
 mod shards;
+mod site_link;
+mod site_rows;
+mod subscriptions;
+mod targets;
 
 pub use buckets::CreateBucket;
 pub use cache::RegistryCache;
 pub use changes::REGISTRY_SERVICE;
 pub use credentials::check_credential;
 pub use deletion::EmptinessCheck;
+pub use entries::{
+    BucketEntry, CredentialEntry, Entry, EntryDigest, EntryKey, Manifest, RowVersion, StoredEntry,
+};
 pub use error::RegistryError;
+pub use export::{ExportError, ExportFile, ExportProtection};
 pub use iam::Principal;
 pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
 pub use losses::{LossRecords, ShardId};
@@ -51,10 +67,17 @@ pub use records::{
     BucketName, BucketRecord, Credential, InvalidBucketName, LevelNotAllowed,
     MAX_REPLICATION_FACTOR, OwnerId, Versioning,
 };
+pub use restore::{OnConflict, RestoreAction, RestorePlan, RestoredEntry};
 pub use root::RootChange;
 pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;
+pub use site_link::{DecidingSite, DeletingSite, SiteLink};
+pub use site_rows::MEMBERSHIP_DOCUMENT;
+pub use targets::{
+    ALLOW_ACCOUNT_PREFIX, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl, OverflowPolicy, PayloadFormat,
+    Protocol, RemoteBucket, Target, TargetError, TargetKind, TargetUrl, parse_target_arn,
+};
 
 pub(crate) use changes::call_peer;
 pub(crate) use named_keys::is_named_key_id as is_named_key;

@@ -29,7 +29,7 @@ const KEY_ID_PREFIX: &str = "key:";
 
 /// ID of the marker row that turns on encryption for all new data. It is stored with the keys,
 /// under a name that no key can have.
-const ENCRYPT_ALL_MARKER: &str = "key:*";
+pub(super) const ENCRYPT_ALL_MARKER: &str = "key:*";
 
 /// Maximum length of a key name, in bytes.
 const MAX_NAME_LEN: usize = 128;
@@ -116,12 +116,12 @@ pub(crate) fn is_named_key_id(id: &str) -> bool {
     id.starts_with(KEY_ID_PREFIX)
 }
 
-fn id_of(name: &KeyName, generation: u32) -> String {
+pub(super) fn id_of(name: &KeyName, generation: u32) -> String {
     format!("{KEY_ID_PREFIX}{name}:{generation}")
 }
 
 /// Splits a row ID into the key name and generation.
-fn parse_id(id: &str) -> Option<(KeyName, u32)> {
+pub(super) fn parse_id(id: &str) -> Option<(KeyName, u32)> {
     let (name, generation) = id.strip_prefix(KEY_ID_PREFIX)?.rsplit_once(':')?;
     Some((name.parse().ok()?, generation.parse().ok()?))
 }

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::OwnedMutexGuard;
 
+use crate::codec::encode_format;
 use crate::consensus;
 use crate::membership::Liveness;
 use crate::replication::{
-    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, RowKey,
-    RowToChange, RowWrite, TableId, WritePurpose,
+    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, Resolution,
+    RowKey, RowToChange, RowWrite, TableId, WritePurpose,
 };
 use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
@@ -174,7 +175,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
     /// has the current row, and the caller must recompute the change.
-    pub(super) async fn replace<R: FullyReplicated>(
+    pub(super) async fn replace_locally<R: FullyReplicated>(
         &self,
         expected: Option<&R>,
         next: &R,
@@ -211,6 +212,23 @@ impl Registry {
         }
     }
 
+    /// Stores the committed value of the row that has the key of `example` in this node's replica.
+    pub(super) async fn refresh_row<R: FullyReplicated>(
+        &self,
+        example: &R,
+    ) -> Result<(), RegistryError> {
+        let (coordinator, row) = (&self.coordinator, row(R::TABLE, example.key()));
+        let tombstone = Bytes::from(encode_format(&example.to_tombstone())?);
+        let resolved = coordinator.resolve(&row, paxos_read(coordinator.site(), tombstone)).await?;
+        if let Resolution::Read(current) = resolved.resolution
+            && let Some(record) = current.record
+        {
+            let committed = registry_row_write(&row, WritePurpose::Repair, &record);
+            coordinator.replica().write(committed).await?;
+        }
+        Ok(())
+    }
+
     /// Describes the members that a change needs in addition to `reached`, or returns `None` if
     /// `reached` satisfies `propagation`.
     fn shortfall(
@@ -231,7 +249,10 @@ impl Registry {
 
     /// Fails early if too many members appear to be down for the change to satisfy `propagation`.
     /// The error names those members.
-    fn check_propagation(&self, propagation: Propagation<'_>) -> Result<(), RegistryError> {
+    pub(super) fn check_propagation(
+        &self,
+        propagation: Propagation<'_>,
+    ) -> Result<(), RegistryError> {
         let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
         let members = layout.members().iter().map(|member| member.node);
         let is_down = |node: &NodeId| {

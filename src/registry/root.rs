@@ -67,6 +67,10 @@ impl Registry {
         &self,
         access_key_id: &str,
     ) -> Result<Vec<String>, RegistryError> {
+        // The other root credentials may be those that other sites have configured.
+        if self.has_sites() {
+            return Ok(Vec::new());
+        }
         let roots =
             self.credentials().into_iter().filter(|existing| existing.owner.0 == ROOT_OWNER_ID);
         let mut deleted = Vec::new();

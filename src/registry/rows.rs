@@ -73,12 +73,18 @@ pub(super) struct BucketRow {
 impl Format for BucketRow {
     const NAME: &'static str = "bucket";
     const NUMBER: u16 = 2;
-    const NEWEST: u16 = 3;
+    const NEWEST: u16 = 4;
 
-    /// Returns the newest format number if the bucket has default encryption. An older release must
-    /// reject such a row, because it would drop the setting and store objects unencrypted.
+    /// Returns a format number that older releases reject if they would drop a setting that every
+    /// write must obey: 3 for default encryption, and 4 for subscriptions and placements.
     fn number(&self) -> u16 {
-        if self.settings.encryption.is_some() { Self::NEWEST } else { Self::NUMBER }
+        if !self.settings.subscriptions.is_empty() || self.settings.placement.is_some() {
+            4
+        } else if self.settings.encryption.is_some() {
+            3
+        } else {
+            Self::NUMBER
+        }
     }
 
     /// Decodes format 1, in which `quorum` used no fallback nodes and therefore corresponds to

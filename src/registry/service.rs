@@ -14,6 +14,7 @@ use super::freshness::Freshness;
 use super::records::{BucketRecord, Credential, OwnerId};
 use super::rows::{BucketRow, CredentialRow};
 use super::settings::Quota;
+use super::site_link::WriteScope;
 
 /// Registry of the cluster's buckets and credentials, as known to this node. It is cheap to clone.
 #[derive(Clone)]
@@ -28,6 +29,7 @@ pub struct Registry {
     /// the registry about its buckets. This is the only dependency cycle among a node's
     /// components, so the field is set later by [`Registry::rely_on`].
     pub(super) repair: Arc<OnceLock<Weak<Repair>>>,
+    pub(super) scope: WriteScope,
 }
 
 impl Registry {
@@ -53,8 +55,8 @@ impl Registry {
     ) -> Result<Self, ReplicationError> {
         let meta = Arc::clone(coordinator.replica().rows().meta());
         let freshness = Freshness::open(meta, max_staleness)?;
-        let (row_locks, summaries, repair) = <_>::default();
-        Ok(Self { coordinator, cache, freshness, row_locks, summaries, contents, repair })
+        let (row_locks, summaries, repair, scope) = <_>::default();
+        Ok(Self { coordinator, cache, freshness, row_locks, summaries, contents, repair, scope })
     }
 
     /// Connects the repair service, which reports whether replicas were verified in sync. Only the

@@ -46,7 +46,7 @@ mod replica;
 pub(crate) use paxos::VOTER_SYNC_AGE_MAX;
 pub use paxos::{
     ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
-    RowChange, RowDecision, RowToChange, max_registry_staleness,
+    RowChange, RowDecision, RowToChange, TURN_SERVICE, max_registry_staleness,
 };
 pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
 pub use quorum::message::COORDINATE_SERVICE;
@@ -72,6 +72,7 @@ pub use replica::hooks::{
     Change, DataPresence, Guard, IncomingWrite, RowWrite, Verdict, WriteHook, WritePurpose,
 };
 pub use replica::key_intervals::{KeyIntervals, scan_ranges};
+pub(crate) use replica::last_keys::LastKeys;
 pub use replica::local::{HYBRID_TIME_KEY, Replica, ReplicaParts, Watcher};
 pub use replica::message::{QuorumStatus, REPLICA_SERVICE, ReadDetail, ScanVisibility};
 pub use replica::mode::{ReplicationMode, era_of};

@@ -20,9 +20,13 @@ const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
 /// Size up to which a document does not count towards [`DOCUMENTS_BYTES_MAX`].
 const DOCUMENT_BYTES_FREE: usize = 64 << 10;
 
-/// Limits on the concurrent forms, uploads and documents of one node.
+/// Maximum number of event listeners on one node.
+const LISTENERS_MAX: usize = 512;
+
+/// Limits on the concurrent listeners, forms, uploads and documents of one node.
 pub(crate) struct Admission {
     forms: Semaphore,
+    listeners: Arc<PermitPool<OwnerId>>,
     uploads: Arc<PermitPool<OwnerId>>,
     large_bodies: Arc<PermitPool<OwnerId>>,
     document_bytes: Arc<PermitPool<OwnerId>>,
@@ -47,6 +51,7 @@ impl Admission {
             // number of bodies.
             uploads: pool(requests_max, usize::MAX),
             large_bodies: pool(bodies_max, usize::MAX),
+            listeners: pool(LISTENERS_MAX, LISTENERS_MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),
         }
     }
@@ -57,6 +62,14 @@ impl Admission {
     /// Returns `SlowDown` if too many forms are being read.
     pub(crate) fn admit_form(&self) -> Result<SemaphorePermit<'_>, S3Error> {
         self.forms.try_acquire().map_err(|_| Code::SlowDown.into())
+    }
+
+    /// Admits an event listener, which holds the permit until it disconnects.
+    ///
+    /// # Errors
+    /// Returns `SlowDown` if the caller's account or the node has too many listeners.
+    pub(crate) fn admit_listener(&self, caller: &Caller) -> Result<Permit<OwnerId>, S3Error> {
+        acquire(&self.listeners, caller, 1, "event listeners")
     }
 
     /// Admits an upload by `caller`. `length` is the size of the body in bytes, if known.

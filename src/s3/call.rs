@@ -1,13 +1,16 @@
 //! The context that every operation handler receives.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::auth::Authenticator;
 use crate::catalog::Catalog;
 use crate::env::{Clock, Entropy};
+use crate::events::WatchHub;
+use crate::http::Caller as Peer;
 use crate::rate_limit::RateLimiter;
 use crate::registry::{BucketRecord, Registry};
 use crate::replication::Level;
+use crate::sites::Placements;
 
 use super::access::authorize::Access;
 use super::access::caller::Caller;
@@ -43,6 +46,12 @@ pub(crate) struct FrontendState {
     pub(crate) admission: Admission,
     /// The rate limits of accounts and buckets.
     pub(crate) limiter: RateLimiter,
+    /// The feed of changes, without which clients cannot listen.
+    pub(crate) watch_hub: OnceLock<WatchHub>,
+    /// The sender of `s3:ObjectAccessed` events.
+    pub(crate) notifier: OnceLock<crate::events::Notifier>,
+    /// The data plane of sites, without which every request is served locally.
+    pub(crate) placements: OnceLock<Arc<Placements>>,
 }
 
 /// The context of one authenticated and authorized request, without its body. It is cheap to clone.
@@ -53,6 +62,8 @@ pub(crate) struct Call {
     pub(crate) request: Arc<Request>,
     /// The sender of the request.
     pub(crate) caller: Caller,
+    /// The client's address and transport security.
+    pub(crate) peer: Option<Peer>,
     /// The result of authorization.
     pub(crate) access: Access,
     /// The IDs that the response reports.
@@ -60,11 +71,13 @@ pub(crate) struct Call {
     /// The upload permit, which is held until the response is complete.
     #[expect(dead_code, reason = "the permit is held only to be released on drop")]
     pub(crate) permit: Option<Arc<BodyPermit>>,
+    /// The catalog with the request's write context, if the request needs one.
+    pub(crate) catalog: Option<Arc<Catalog>>,
 }
 
 impl Call {
     pub(crate) fn catalog(&self) -> &Catalog {
-        &self.shared.catalog
+        self.catalog.as_deref().unwrap_or(&self.shared.catalog)
     }
 
     /// Returns the registry, which stores buckets and credentials.

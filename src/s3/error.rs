@@ -26,6 +26,11 @@ macro_rules! codes {
                 match self { $(Self::$name => $text,)* }
             }
 
+            /// Returns the code with this text.
+            pub(crate) fn from_text(text: &str) -> Option<Self> {
+                [$(Self::$name,)*].into_iter().find(|code| code.text() == text)
+            }
+
             /// Returns the HTTP status code.
             pub(crate) const fn status_number(self) -> u16 {
                 match self { $(Self::$name => $status,)* }
@@ -257,7 +262,7 @@ impl S3Error {
     }
 
     /// Creates a 501 error for a feature that requires the `strong` consistency level.
-    fn needs_strong(message: &str) -> Self {
+    pub(crate) fn needs_strong(message: &str) -> Self {
         let hint = "To change the level, run 'quorate bucket set NAME --level strong'. Nothing was \
              changed.";
         Self::with(Code::NotImplemented, format!("{message}. {hint}"))

@@ -1,22 +1,27 @@
 //! The entry point of the S3 frontend, which turns one HTTP request into one HTTP response.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use tracing::Instrument as _;
 
 use crate::audit;
 use crate::auth::{self, Authenticated, Authenticator, Payload};
+use crate::bucket_replication::exact::SUPPORT_HEADER;
 use crate::catalog::{Catalog, CatalogError};
 use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
+use crate::events::WatchHub;
 use crate::http::Caller as Peer;
 use crate::rate_limit::{RateLimiter, is_throttled};
 use crate::registry::settings::Right;
 use crate::replication::{Level, Outcome};
+use crate::sites::Forwarded;
 
 use super::access::attributes::RequestAttributes;
 use super::access::authorize::authorize;
@@ -27,7 +32,6 @@ use super::body::{BodyExpectations, BodyKind, UnreadBody};
 use super::call::{Call, FrontendState};
 use super::dates;
 use super::endpoints::health::{self, Health};
-use super::endpoints::unsupported_apis;
 use super::endpoints::welcome::{self, ConsolePorts};
 use super::error::{Code, S3Error};
 use super::features::cors;
@@ -75,7 +79,7 @@ pub struct S3Config {
 /// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
 #[derive(Clone)]
 pub struct S3Frontend {
-    shared: Arc<FrontendState>,
+    pub(super) shared: Arc<FrontendState>,
 }
 
 impl S3Frontend {
@@ -96,8 +100,25 @@ impl S3Frontend {
             clock: config.clock,
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
+            watch_hub: OnceLock::new(),
+            notifier: OnceLock::new(),
+            placements: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns this frontend with the hub that announces its operations and serves its listeners.
+    /// Only the first call has an effect.
+    #[must_use]
+    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
+        self.shared.watch_hub.get_or_init(|| hub);
+        self
+    }
+
+    /// Returns this frontend with the notifier that sends the events of its reads.
+    pub(crate) fn with_notifier(self, notifier: Option<crate::events::Notifier>) -> Self {
+        drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
+        self
     }
 
     /// Returns the rate limiter, so that the node's other APIs can share it.
@@ -113,11 +134,20 @@ impl S3Frontend {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let request = request.map(Body::new);
+        let response = match self.shared.placements.get().filter(|it| it.is_active()) {
+            Some(placements) => self.route_between_sites(placements, request).boxed(),
+            None => self.serve_here(request),
+        };
+        response.await
+    }
+
+    /// Serves a request from this cluster's data.
+    pub(super) fn serve_here(&self, request: http::Request<Body>) -> BoxFuture<'_, Reply> {
         let ids = Arc::new(RequestIds::generate(&*self.shared.entropy));
         let span = tracing::debug_span!("s3", request_id = %ids.request);
         // Box the future so that the connection task does not hold the state of every operation
         // inline.
-        Box::pin(self.respond(request, ids).instrument(span)).await
+        Box::pin(self.respond(request, ids).instrument(span))
     }
 
     async fn respond(&self, request: http::Request<Body>, ids: Arc<RequestIds>) -> Reply {
@@ -149,8 +179,14 @@ impl S3Frontend {
             }
             Err(error) => ("Refused", Err(error)),
         };
-        let mut reply =
-            result.unwrap_or_else(|error| reply::error(&error, &method, &resource, &ids));
+        let mut reply = result.unwrap_or_else(|error| {
+            let mut reply = reply::error(&error, &method, &resource, &ids);
+            // The sender of an exact replica must not mistake this error for a lack of support.
+            if method == Method::POST {
+                reply::set(&mut reply, SUPPORT_HEADER, "1");
+            }
+            reply
+        });
         // Report the requested consistency level if the handler reported no level, for example
         // after an error.
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
@@ -172,7 +208,11 @@ impl S3Frontend {
     }
 
     /// Parses the request line and headers, taking the bucket from the host or the path.
-    fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+    pub(super) fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+        if let Some(forwarded) = parts.extensions.get::<Arc<Forwarded>>() {
+            let bucket = forwarded.host_bucket.clone();
+            return Request::from_parts(parts, |_| bucket);
+        }
         // PUT and HEAD on `/` have no meaning in path style. For these requests, the host must
         // therefore name a bucket, even if that bucket does not exist yet.
         let may_name_missing_bucket =
@@ -201,7 +241,6 @@ impl S3Frontend {
             let page = welcome::page(&request, peer, self.shared.console);
             return Ok(Dispatch::Responded("Welcome", page));
         }
-        unsupported_apis::reject_event_subscription(&request)?;
         match form::decoder(&request) {
             Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
             None => self.admit(request, peer, ids),
@@ -354,7 +393,8 @@ impl S3Frontend {
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
-        let call = Call { shared, request, caller, access, ids, permit };
+        let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };
+        let call = call.with_write_context(&operation, peer);
         Ok(Admitted { operation, call, payload, expectations, form: None, deferred_charge })
     }
 

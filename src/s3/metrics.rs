@@ -58,3 +58,11 @@ pub(super) static WEBSITE_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
         &["status"],
     )
 });
+
+/// Listeners that were disconnected because their queue overflowed.
+pub(super) static SLOW_LISTENERS: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter(
+        "quorate_watch_slow_listeners_total",
+        "Number of event listeners that were disconnected because they read too slowly.",
+    )
+});

@@ -33,6 +33,7 @@
 mod access;
 mod access_log;
 mod admission;
+mod announce;
 mod audit_notes;
 mod body;
 mod call;
@@ -47,7 +48,9 @@ mod ops;
 mod rate_limits;
 mod reply;
 mod request;
+mod sites;
 mod website;
+mod write_context;
 mod xml;
 
 use crate::auth::{dates, percent};

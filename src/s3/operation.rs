@@ -70,8 +70,12 @@ operations! {
     DeleteBucket(delete_bucket);
     /// GET /bucket?location and similar read-only settings
     GetBucketSetting(bucket_settings);
-    /// DELETE /bucket?replication, which is an unsupported setting
-    DeleteBucketSetting(delete_setting);
+    /// GET /bucket?replication
+    GetBucketReplication(bucket_replication);
+    /// PUT /bucket?replication
+    PutBucketReplication(bucket_replication);
+    /// DELETE /bucket?replication
+    DeleteBucketReplication(bucket_replication);
     /// GET /bucket?acl
     GetBucketAcl(bucket_acl);
     /// PUT /bucket?acl
@@ -120,6 +124,10 @@ operations! {
     PutBucketOwnershipControls(ownership_controls);
     /// DELETE /bucket?ownershipControls
     DeleteBucketOwnershipControls(ownership_controls);
+    /// GET /bucket?notification
+    GetBucketNotificationConfiguration(bucket_notification);
+    /// PUT /bucket?notification
+    PutBucketNotificationConfiguration(bucket_notification);
     /// GET /bucket?logging
     GetBucketLogging(bucket_logging);
     /// PUT /bucket?logging
@@ -146,6 +154,10 @@ operations! {
     ListObjectVersions(list_versions);
     /// GET /bucket?uploads
     ListMultipartUploads(list_uploads);
+    /// GET /bucket?events=
+    ListenBucketNotification(listen);
+    /// GET /?events=
+    ListenNotification(listen);
     /// POST /bucket?delete
     DeleteObjects(delete_objects);
     /// PUT /bucket/key
@@ -178,6 +190,8 @@ operations! {
     GetObjectLegalHold(object_lock);
     /// PUT /bucket/key?legal-hold
     PutObjectLegalHold(object_lock);
+    /// POST /bucket?quorate-replication and POST /bucket/key?quorate-replication
+    ReplicateObject(replicate_object);
     /// POST /bucket/key?restore
     RestoreObject(restore_object);
     /// POST /bucket/key?uploads
@@ -220,8 +234,10 @@ impl Operation {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
-        if !creates_bucket && request.headers.contains_key(headers::REPLICATION_FACTOR_HEADER) {
-            return Err(S3Error::unsupported_header(headers::REPLICATION_FACTOR_HEADER));
+        for name in [headers::REPLICATION_FACTOR_HEADER, headers::KV_MODE_HEADER] {
+            if !creates_bucket && request.headers.contains_key(name) {
+                return Err(S3Error::unsupported_header(name));
+            }
         }
         let is_put_acl = matches!(self, Self::PutBucketAcl(_) | Self::PutObjectAcl(_));
         let names = request.headers.keys().map(http::HeaderName::as_str);
@@ -342,7 +358,7 @@ impl Operation {
     /// Returns the kind of body that the operation expects.
     pub(crate) const fn body_kind(&self) -> BodyKind {
         match self {
-            Self::PutObject(_) | Self::UploadPart(_) => BodyKind::Bytes,
+            Self::PutObject(_) | Self::UploadPart(_) | Self::ReplicateObject(_) => BodyKind::Bytes,
             Self::CompleteMultipartUpload(_) => BodyKind::Completion,
             _ => BodyKind::Document,
         }

@@ -332,6 +332,32 @@ pub trait MetaStore: Send + Sync + 'static {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError>;
 
+    /// Calls `visit` for each row of `range` in descending key order. [`Visit::Seek`] continues with
+    /// the last row before its key. The default implementation holds the whole range in memory.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`MetaStore::scan`].
+    fn scan_backward(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        self.scan(family, range, &mut |key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            Visit::Next
+        })?;
+        while let Some((key, value)) = rows.pop() {
+            match visit(&key, &value) {
+                Visit::Next => {}
+                Visit::Seek(end) => rows.truncate(rows.partition_point(|(key, _)| *key < end)),
+                Visit::Stop => break,
+            }
+        }
+        Ok(())
+    }
+
     /// Scans several ranges in turn from one consistent snapshot. [`Visit::Stop`] ends only the
     /// current range.
     ///

@@ -217,6 +217,31 @@ impl MetaStore for RocksMeta {
         self.visit_rows(rows, range, visit)
     }
 
+    fn scan_backward(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), StoreError> {
+        let mut options = bounded_read_options(range);
+        options.set_iterate_lower_bound(range.start.clone());
+        let mut rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
+        rows.seek_to_last();
+        while let Some((key, value)) = rows.item() {
+            match visit(key, value) {
+                Visit::Seek(end) if end.as_slice() < key => {
+                    rows.seek_for_prev(&end);
+                    if rows.key() == Some(end.as_slice()) {
+                        rows.prev();
+                    }
+                }
+                Visit::Next | Visit::Seek(_) => rows.prev(),
+                Visit::Stop => return Ok(()),
+            }
+        }
+        rows.status().map_err(|error| self.read_error(&error))
+    }
+
     fn scan_together(
         &self,
         ranges: &[(Family, KeyRange)],

@@ -51,7 +51,8 @@ class Tab:
         dialog.accept()
 
     def _asked(self, request):
-        if not request.url.startswith((self.url, "blob:")):
+        # Chromium's PDF viewer loads its own files from the last two schemes.
+        if not request.url.startswith((self.url, "blob:", "chrome:", "chrome-extension:")):
             self.faults.append(f"asked elsewhere: {request.url}")
 
     def go(self, where=""):
@@ -89,6 +90,10 @@ class Tab:
         expect(button).to_have_count(0)
 
     def follow(self, name):
+        """Clicks a link. On a narrow screen, the link to a page requires opening the menu first."""
+        menu = self.page.get_by_role("button", name="Menu", exact=True, expanded=False)
+        if menu.count() and self.page.locator("header nav a").get_by_text(name, exact=True).count():
+            menu.click()
         self.page.get_by_role("link", name=name, exact=True).first.click()
 
     def type(self, label, text):
@@ -118,6 +123,18 @@ class Tab:
     @property
     def session(self):
         return self.page.evaluate("sessionStorage.getItem('quorate.session')")
+
+    def pictures(self, name, settle_seconds=0):
+        """Saves the page in light, dark and phone size, if E2E_CONSOLE_PICTURES names a directory."""
+        if not (directory := os.environ.get("E2E_CONSOLE_PICTURES")):
+            return
+        self.page.wait_for_timeout(settle_seconds * 1000)
+        size = self.page.viewport_size
+        for look, scheme, width in (("dark", "dark", 1280), ("phone", "light", 375), ("light", "light", 1280)):
+            self.page.emulate_media(color_scheme=scheme)
+            self.page.set_viewport_size({"width": width, "height": 860})
+            self.page.screenshot(path=f"{directory}/{name}-{look}.png")
+        self.page.set_viewport_size(size)
 
     def barriers(self):
         """What axe finds on the page."""

@@ -236,16 +236,62 @@ install_openldap() {
         { rm -rf "$folder"; echo "e2e: slapd cannot be unpacked (see $folder.log); its tests are skipped"; }
 }
 
+# Debian's package is only unpacked, because installing it would start a server.
+install_nats() {
+    local folder=$E2E_SDKS/nats
+    [[ -x "$folder/usr/sbin/nats-server" ]] && return 0
+    command -v apt-get >/dev/null && command -v dpkg-deb >/dev/null || return 0
+    echo "e2e: unpacking nats-server into $folder"
+    mkdir -p "$folder"
+    (cd "$folder" && apt-get download nats-server && dpkg-deb -x ./*.deb .) >"$folder.log" 2>&1 ||
+        echo "e2e: NATS cannot be unpacked (see $folder.log); its tests are skipped"
+}
+
+install_rabbitmq() {
+    local folder=$E2E_SDKS/rabbitmq
+    [[ -d "$folder/lib/rabbitmq" ]] && return 0
+    echo "e2e: installing RabbitMQ into $folder"
+    mkdir -p "$E2E_SDKS"
+    "$ROOT/scripts/conda-install.sh" "$folder" rabbitmq-server=4.2 >"$folder.log" 2>&1 ||
+        echo "e2e: RabbitMQ cannot be installed (see $folder.log); its tests are skipped"
+}
+
+install_kafka() {
+    local folder=$E2E_SDKS/kafka
+    [[ -d "$folder" ]] && return 0
+    command -v mvn >/dev/null || return 0
+    echo "e2e: installing Kafka into $folder"
+    { mvn -q -B -f "$HERE/clients/kafka/pom.xml" dependency:copy-dependencies "-DoutputDirectory=$folder.download" &&
+        mv "$folder.download" "$folder"; } >"$folder.log" 2>&1 ||
+        echo "e2e: Kafka cannot be installed (see $folder.log); its tests are skipped"
+}
+
+install_brokers() {
+    install_nats
+    install_rabbitmq
+    install_kafka
+    "$VENV/bin/python" -c 'import kafka, pika' 2>/dev/null && return 0
+    "$VENV/bin/pip" install --quiet --disable-pip-version-check 'kafka-python>=2.2,<3' 'pika>=1.3,<2' ||
+        echo "e2e: pip cannot install the clients of Kafka and RabbitMQ; their tests are skipped"
+}
+
 ARGUMENTS=("$@")
 install_debian
 install_python
 install_javascript
 install_go
 if wanted test_backups.py; then install_backups; fi
-if wanted test_console.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
+if wanted test_console.py test_console_browser.py test_console_values.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_audit_log.py test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
-if wanted test_minio_admin.py test_minio_import.py; then install_minio_client; fi
+if wanted test_minio_admin.py test_minio_import.py test_watching.py; then install_minio_client; fi
 if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
+if wanted test_replication_minio.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
+if wanted test_console_replication.py; then install_browser; fi
+if wanted test_console_targets.py; then install_browser; fi
+if wanted test_notifications.py; then install_minio_client; fi
+if wanted test_brokers.py && [[ $* != *"not lengthy"* ]]; then install_brokers; fi
+if wanted test_bucket_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
+if wanted test_bucket_import.py; then install_browser; fi
 if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
 if wanted test_helm.py; then install_helm; fi
 if wanted test_kubernetes_tokens.py; then install_kubernetes; fi

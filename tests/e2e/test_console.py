@@ -385,8 +385,9 @@ def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.page.get_by_label("Show versions").click()
     owner.follow("a b")
     owner.sees("This object has no current version")
-    owner.press("Remove")
-    owner.confirm("Delete")
+    owner.press("Undelete")
+    owner.sees("No data is deleted")
+    owner.confirm("Undelete")
     expect(owner.page.frame_locator("iframe").locator("pre")).to_have_text("newer")
     owner.press("Restore", within=owner.row("Versions", "3 B"))
     owner.confirm("Restore")
@@ -432,7 +433,7 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     change("Lifecycle", typed={"Prefix": "b/", "Expire current versions after (days)": "7"}, is_asked=True)
     change("CORS", "Add rule", {"Allowed origins": "https://a.org, https://b.org", "Max age (seconds)": "60"})
     change("Static website", typed={"Error document": "404.html"})
-    change("Bucket policy", "Add statement", {"Principal": "*"})
+    change("Bucket policy", "Add statement", {"Principal": "*"}, is_asked=True)
     change("Tags", "Add tag", {"Key": "team", "Value": "a b"})
     change("Default encryption", chosen={"Encryption type": "AES256"})
     change("Bucket versioning", chosen={"Versioning": "Enabled"})
@@ -848,6 +849,7 @@ def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket
         "cluster": "quorate status", "ring": "replicas are in sync", "layout": "Members", "repair": "Background workers", "integrity": "Data loss",
         "buckets": "bucket list",
         "objects": "aws s3 ls", "object": "quorate locate", "settings": "Allowed origins", "credentials": "key list",
+        "disks": "All nodes", "encryption": "Usage by bucket", "values": "quorate kv list",
     }.items():
         tab.go(at(page, bucket=bucket, key=key, setting="cors"))
         look(page, text)

@@ -198,9 +198,8 @@ def test_a_blind_writer_gets_a_409_and_the_key_stays_readable(cluster, kv, bucke
 
 
 def test_siblings_are_bounded_by_their_bytes_too(kv, bucket):
-    value = b"x" * (256 << 10)
-    for _ in range(4):
-        assert kv.put(bucket, "k", value).status == 204
+    for letter in (b"a", b"b", b"c", b"d"):
+        assert kv.put(bucket, "k", letter * (256 << 10)).status == 204
 
     assert code(kv.put(bucket, "k", b"x")) == (409, "too_many_siblings")
     assert kv.get(bucket, "k").siblings == 4
@@ -246,14 +245,14 @@ def test_what_is_not_served_is_refused(kv, bucket):
         value = b"v" if method == "PUT" else None
         return code(kv.ask(method, bucket, key, value, headers=headers, **query))
 
-    assert refused("PUT", {"if-match": "x"}) == (501, "not_implemented")
+    assert refused("PUT", {"if-match": "x"}) == (400, "invalid_request")
     assert refused("PUT", {"if-none-match": "*"}) == (501, "not_implemented")
     assert refused("GET", {"range": "bytes=0-1"}) == (501, "not_implemented")
     assert refused("PUT", {"content-encoding": "gzip"}) == (501, "not_implemented")
     assert refused("GET", {"x-quorate-context": "c"}) == (400, "invalid_request")
     assert refused("GET", ttl=1) == (400, "invalid_request")
     assert refused("PUT", r=1) == (400, "invalid_request")
-    assert refused("POST") == (405, "method_not_allowed")
+    assert refused("PATCH") == (405, "method_not_allowed")
     assert refused("PUT", key="") == (405, "method_not_allowed")
     assert refused("GET", key="k" * 1025) == (400, "invalid_key")
     assert code(kv.ask("GET", "no-such-bucket-here", "k")) == (404, "no_such_bucket")

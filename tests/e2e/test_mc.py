@@ -293,11 +293,10 @@ def test_what_is_not_served_is_refused_by_name(mc, tmp_path):
     mc("pipe", "q/refusals/k.csv", text="a,b")
     target = "q/refusals/k"
     for command, word in {
-        ("event", "add", "q/refusals", "arn:minio:sqs::1:webhook"): "notification",
+        ("event", "add", "q/refusals", "arn:minio:sqs::1:webhook"): "event target",
         ("cp", "--storage-class", "COLD", tmp_path / "k", target): "storage class",
         ("ilm", "rule", "add", "--transition-days", "1", "--transition-tier", "T", "q/refusals"): "XML",
         ("sql", "--query", "select * from S3Object", "q/refusals/k.csv"): "select",
-        ("watch", "q/refusals"): "notifications are not supported",
         ("admin", "config", "get", "q", "region"): "quorate status",
         ("quota", "set", "q/refusals", "--size", "1GiB"): "quorate status",
     }.items():

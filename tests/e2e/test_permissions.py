@@ -15,8 +15,10 @@ REQUESTS = {
     "CreateBucket": ("PUT", "/{b}"),
     "HeadBucket": ("HEAD", "/{b}"),
     "DeleteBucket": ("DELETE", "/{b}"),
-    "GetBucketSetting": ("GET", "/{b}?replication"),
-    "DeleteBucketSetting": ("DELETE", "/{b}?replication"),
+    "GetBucketSetting": ("GET", "/{b}?accelerate"),
+    "GetBucketReplication": ("GET", "/{b}?replication"),
+    "PutBucketReplication": ("PUT", "/{b}?replication"),
+    "DeleteBucketReplication": ("DELETE", "/{b}?replication"),
     "GetBucketWebsite": ("GET", "/{b}?website"),
     "PutBucketWebsite": ("PUT", "/{b}?website"),
     "DeleteBucketWebsite": ("DELETE", "/{b}?website"),
@@ -32,6 +34,8 @@ REQUESTS = {
     "GetBucketEncryption": ("GET", "/{b}?encryption"),
     "PutBucketEncryption": ("PUT", "/{b}?encryption"),
     "DeleteBucketEncryption": ("DELETE", "/{b}?encryption"),
+    "GetBucketNotificationConfiguration": ("GET", "/{b}?notification"),
+    "PutBucketNotificationConfiguration": ("PUT", "/{b}?notification"),
     "GetBucketLogging": ("GET", "/{b}?logging"),
     "PutBucketLogging": ("PUT", "/{b}?logging"),
     "GetBucketTagging": ("GET", "/{b}?tagging"),
@@ -77,9 +81,11 @@ REQUESTS = {
     "ListParts": ("GET", "/{b}/k?" + UPLOAD),
     "CompleteMultipartUpload": ("POST", "/{b}/k?" + UPLOAD),
     "AbortMultipartUpload": ("DELETE", "/{b}/k?" + UPLOAD),
+    "ListenBucketNotification": ("GET", "/{b}?events=s3%3AObjectCreated%3A%2A"),
+    "ReplicateObject": ("POST", "/{b}/k?quorate-replication=delete-" + "0" * 64),
 }
 # Answered to anybody, with what is the caller's own.
-OF_THE_ACCOUNT = {"ListBuckets"}
+OF_THE_ACCOUNT = {"ListBuckets", "ListenNotification"}
 TAGGING = b"<Tagging><TagSet/></Tagging>"
 
 

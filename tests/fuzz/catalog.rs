@@ -70,6 +70,7 @@ fn versions() {
     let retained =
         VersionContents { object: None, is_null: true, written: TIME, inline: Bytes::new() };
     let row = VersionRow {
+        outbox: None,
         source: version.order(),
         version,
         bucket: BucketId::from_bytes([1; 16]),

@@ -72,6 +72,19 @@ fn requests() {
 }
 
 #[test]
+fn updates() {
+    let corpus = [r#"{"increment": -5}"#, r#"{"add": ["a"], "remove_all": "b", "context": "c"}"#];
+    let dictionary = ["\"decrement\":", "-9223372036854775808", "null", "[]", "\"\"", "1e9", ","];
+    Target::text("counter and set updates", corpus.map(str::to_owned), dictionary).run(|input| {
+        match super::update::UpdateDocument::parse(input).map(|update| update.into_change()) {
+            Ok(Ok(change)) => change.kind().name().to_owned(),
+            Ok(Err(_)) => "invalid".to_owned(),
+            Err(_) => "malformed".to_owned(),
+        }
+    });
+}
+
+#[test]
 fn scan_tokens() {
     let corpus = [&b"a/b"[..], b"", &[0xff; 9]].map(token);
     Target::text("scan tokens", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {

@@ -5,9 +5,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::listing::{decode_token, encode_token};
 use super::{
-    bucket_cors, bucket_encryption, bucket_logging, bucket_website, complete_upload, create_bucket,
-    delete_objects, lock_configuration, object_lock, ownership_controls, public_access_block,
-    versioning,
+    bucket_cors, bucket_encryption, bucket_logging, bucket_notification, bucket_website,
+    complete_upload, create_bucket, delete_objects, lock_configuration, object_lock,
+    ownership_controls, public_access_block, versioning,
 };
 use crate::codec::Crc32c;
 use crate::fuzz::Target;
@@ -19,7 +19,7 @@ use crate::s3::features::tagging;
 
 /// Parses `input` with each operation's XML parser. Returns the error codes, with an empty string
 /// for success.
-pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 14] {
+pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 15] {
     fn error_code<T>(read: Result<T, S3Error>) -> &'static str {
         read.err().map_or("", |error| error.code.text())
     }
@@ -31,6 +31,7 @@ pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 14] {
         error_code(bucket_cors::parse(input)),
         error_code(bucket_encryption::parse(input)),
         error_code(bucket_logging::parse(input)),
+        error_code(bucket_notification::parse(input)),
         error_code(public_access_block::parse(input)),
         error_code(ownership_controls::parse(input)),
         error_code(tagging::from_document(input, 10)),

@@ -9,14 +9,17 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ExprMethodCall};
 
 use crate::admin::{
-    AdminError, BucketInfo, BucketReport, BucketSummary, BytesReport, ClusterStatus, CommitRequest,
-    CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport, EncryptionChange,
-    EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
-    IamImportRequest, InitReport, InitRequest, KeyCreated, KeyReport, KeyUsageQuery,
-    KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest, ObjectList,
-    ObjectListQuery, PartitionMap, RebuildApproval, RepairReport, RepairRequest, RetireReport,
-    RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange, SecretReport,
-    SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    AdminError, BucketInfo, BucketOverview, BucketSummary, BytesReport, ClusterStatus,
+    CommitRequest, CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport,
+    EncryptionChange, EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport,
+    IamImportReport, IamImportRequest, InitReport, InitRequest, KeyCreated, KeyReport,
+    KeyUsageQuery, KeyUsageReport, LocateQuery, Location, LossReport, MaintenanceRequest,
+    ObjectList, ObjectListQuery, PartitionMap, RebuildApproval, RepairReport, RepairRequest,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange,
+    SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+};
+use crate::bucket_replication::{
+    ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
 };
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
@@ -26,6 +29,12 @@ use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Trans
 
 #[path = "admin_identities.rs"]
 mod identities;
+#[path = "admin_placements.rs"]
+mod placements;
+#[path = "admin_sites.rs"]
+mod sites;
+#[path = "admin_targets.rs"]
+mod targets;
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -47,7 +56,7 @@ const MONITORING: [(&str, &str, &str, &str); 4] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 13] = [
     (
         "/v1/accounts/{account}",
         "account",
@@ -61,17 +70,25 @@ const PATH_PARAMETERS: [(&str, &str, &str); 10] = [
     ("/v1/accounts/{account}/oidc-providers/{name}", "name", "The provider's URL or ARN."),
     ("/v1/accounts/{account}/access-keys/{name}", "name", "The access key ID."),
     ("/v1/buckets/{name}", "name", "The bucket name."),
+    ("/v1/targets/{name}", "name", "The target's name."),
     ("/v1/keys/{id}", "id", "The access key ID."),
+    ("/v1/sites/{name}", "name", "The site name."),
+    ("/v1/site/disabled-keys/{id}", "id", "The access key ID."),
     ("/v1/nodes/{name}", "name", "The member's name or node ID."),
 ];
 
 /// Returns the operations that require the token, grouped by tag.
-fn operations() -> [(&'static str, Vec<Operation>); 8] {
+fn operations() -> [(&'static str, Vec<Operation>); 13] {
     [
         ("cluster", cluster_operations()),
+        ("export", sites::export_operations()),
+        ("sites", sites::site_operations()),
+        ("placements", placements::operations()),
         ("membership", membership_operations()),
         ("repair", repair_operations()),
         ("buckets", bucket_operations()),
+        ("bucket replication", replication_operations()),
+        ("targets", targets::operations()),
         ("objects", object_operations()),
         ("encryption", encryption_operations()),
         ("credentials", credential_operations()),
@@ -210,7 +227,7 @@ fn bucket_operations() -> Vec<Operation> {
             .body::<CreateBucketRequest>()
             .creates::<BucketInfo>(),
         op("get /v1/buckets/{name}", "getBucket", "Get a bucket's settings and usage.")
-            .returns::<BucketReport>(),
+            .returns::<BucketOverview>(),
         op(
             "patch /v1/buckets/{name}",
             "setBucket",
@@ -225,6 +242,21 @@ fn bucket_operations() -> Vec<Operation> {
         )
         .body::<RateLimitsChange>()
         .returns::<BucketSummary>(),
+        op("post /v1/buckets/{name}/owner", "setBucketOwner", "Change a bucket's owner.")
+            .body::<crate::admin::SetOwnerRequest>()
+            .returns::<crate::admin::OwnerReport>(),
+        op("get /v1/imports", "listImports", "List the running and ended imports.")
+            .returns::<Vec<crate::import::ImportStatus>>(),
+        op("post /v1/buckets/{name}/import", "startImport", "Import a bucket from a target.")
+            .body::<crate::admin::StartImportRequest>()
+            .returns::<crate::admin::StartImportReport>(),
+        op("get /v1/buckets/{name}/import", "getImport", "Show the progress of an import.")
+            .returns::<crate::import::ImportStatus>(),
+        op("post /v1/buckets/{name}/import/finish", "finishImport", "Start the last comparison.")
+            .returns::<crate::import::ImportStatus>(),
+        op("post /v1/buckets/{name}/import/cancel", "cancelImport", "End an import early.")
+            .body::<crate::admin::CancelImportRequest>()
+            .returns::<crate::import::CancelReport>(),
         op("delete /v1/buckets/{name}", "deleteBucket", "Delete an empty bucket."),
         op(
             "patch /v1/buckets/{name}/grants",
@@ -233,6 +265,39 @@ fn bucket_operations() -> Vec<Operation> {
         )
         .body::<GrantRequest>()
         .returns::<BucketInfo>(),
+    ]
+}
+
+fn replication_operations() -> Vec<Operation> {
+    vec![
+        op("get /v1/replication", "replication", "Get the replication state of all buckets.")
+            .returns::<ReplicationReport>(),
+        op(
+            "get /v1/buckets/{name}/replication",
+            "bucketReplication",
+            "Get the replication state of a bucket.",
+        )
+        .returns::<ReplicationReport>(),
+        op(
+            "post /v1/buckets/{name}/replication/verify",
+            "verifyReplication",
+            "Start comparing a bucket with its destinations on this node.",
+        )
+        .body::<VerifyReplicasRequest>()
+        .returns::<ReplicaVerification>(),
+        op(
+            "get /v1/buckets/{name}/replication/verify",
+            "replicationVerification",
+            "Get this node's latest comparison of a bucket with its destinations.",
+        )
+        .returns::<ReplicaVerification>(),
+        op(
+            "post /v1/buckets/{name}/replication/resync",
+            "resyncReplication",
+            "Queue every object that a bucket's replication rules select.",
+        )
+        .body::<ResyncRequest>()
+        .returns::<ReplicationReport>(),
     ]
 }
 

@@ -11,11 +11,15 @@ use crate::causality::CONTEXT_TEXT_MAX;
 use crate::generated::assert_up_to_date;
 use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
 
+use super::batch::{BatchDocument, DeletionDocument, ResultsDocument};
+use super::documents::{TypedDocument, ValuesDocument};
 use super::error::Kind;
+use super::headers::TTL_SECONDS_MAX;
 use super::response::ErrorDocument;
 use super::route::{Operation, ROUTES, route};
 use super::scan::{LIMIT_DEFAULT, LIMIT_MAX, PageDocument};
-use super::value::ValuesDocument;
+use super::update::UpdateDocument;
+use super::waiting::WAIT_SECONDS_MAX;
 
 const DESCRIPTION: &str = "\
 The key-value API stores opaque values of up to 256 KiB under keys of up to 1,024 bytes. Keys belong to buckets, which you \
@@ -26,7 +30,9 @@ covers. The context is an opaque string. Every read returns one, and the client 
 that read.
 
 In a strong bucket, which is created with `--kv strong`, a key has one value, and reads and writes are linearizable. A \
-write whose context does not match the current value is rejected with 412.";
+write whose context does not match the current value is rejected with 412.
+
+A key can expire, and it can hold a counter or a set, whose concurrent updates merge by themselves.";
 
 /// The error responses: component name, the errors that it covers, and additional notes.
 const ERRORS: &[(&str, &[Kind], &str)] = &[
@@ -36,23 +42,25 @@ const ERRORS: &[(&str, &[Kind], &str)] = &[
         "",
     ),
     ("Unauthenticated", &[Kind::Unauthenticated], ""),
-    ("AccessDenied", &[Kind::AccessDenied], ""),
+    ("AccessDenied", &[Kind::AccessDenied, Kind::QuotaExceeded], ""),
     ("NoSuchBucket", &[Kind::NoSuchBucket], ""),
     (
         "NoSuchKey",
         &[Kind::NoSuchKey, Kind::NoSuchBucket],
-        "If the key has tombstones, `x-quorate-context` contains their context.",
+        "`x-quorate-context` is present if the key has tombstones, and always in a strong bucket.",
     ),
     ("RequestTimeout", &[Kind::RequestTimeout], ""),
     (
         "Conflict",
-        &[Kind::TooManySiblings, Kind::BucketChanging],
+        &[Kind::TooManySiblings, Kind::BucketChanging, Kind::WrongType, Kind::LimitExceeded],
         "The request changed nothing. A key with too many siblings remains readable.",
     ),
+    ("BucketExists", &[Kind::BucketExists, Kind::BucketChanging], "The request changed nothing."),
+    ("BatchTooLarge", &[Kind::BatchTooLarge], "The limits are 1,000 operations and 4 MiB."),
     (
         "ConditionFailed",
         &[Kind::ConditionFailed],
-        "Only strong buckets return this error. The request changed nothing, but an earlier attempt \
+        "The request changed nothing, but an earlier attempt \
          whose response was lost may have taken effect, so read the key.",
     ),
     ("ValueTooLarge", &[Kind::ValueTooLarge], "The limit is 256 KiB."),
@@ -78,8 +86,9 @@ const COMMON_ERRORS: [&str; 6] = [
 ];
 
 const SCAN_HEADERS: &[&str] = &["x-request-id", "x-quorate-level", "x-quorate-degraded"];
-const KEY_HEADERS: &[&str] = &["x-quorate-context", "x-quorate-siblings"];
-const VALUE_HEADERS: &[&str] = &["x-quorate-stamp", "x-quorate-crc32c"];
+const KEY_HEADERS: &[&str] =
+    &["x-quorate-context", "x-quorate-siblings", "etag", "x-quorate-expires", "x-quorate-ttl"];
+const VALUE_HEADERS: &[&str] = &["x-quorate-stamp", "x-quorate-crc32c", "x-quorate-type"];
 
 /// Returns the tag, summary and description of an operation.
 const fn describe(operation: Operation) -> (&'static str, &'static str, &'static str) {
@@ -87,7 +96,8 @@ const fn describe(operation: Operation) -> (&'static str, &'static str, &'static
         Operation::Get => (
             "keys",
             "Read a key",
-            "A single value is returned as raw bytes, or as JSON with `Accept: application/json`. \
+            "A single value is returned as raw bytes with its content type, or as JSON if `Accept` prefers \
+             `application/json` to that type. A counter or a set is always returned as JSON. \
              Several values are returned with status 300 as JSON, or as `multipart/mixed` if the \
              client accepts that type.",
         ),
@@ -109,6 +119,25 @@ const fn describe(operation: Operation) -> (&'static str, &'static str, &'static
              a read at the same consistency level returns. A concurrently written value is retained. \
              Deleting a key that does not exist succeeds.",
         ),
+        Operation::Update => (
+            "keys",
+            "Update a counter or a set",
+            "The first update creates the key. Concurrent updates merge, and an addition wins over a \
+             concurrent removal. An increment is not idempotent, so a retry may count twice.",
+        ),
+        Operation::Batch => (
+            "scans",
+            "Run a batch of operations",
+            "Each operation is authorized separately and has its own result. The batch is not atomic.",
+        ),
+        Operation::DeletePrefix => (
+            "scans",
+            "Delete the keys with a prefix",
+            "Deletes up to `limit` keys, which is 1,000 by default. Either `prefix` or `all` is required.",
+        ),
+        Operation::CreateBucket => {
+            ("scans", "Create a bucket", "The caller's account becomes the owner of the bucket.")
+        }
         Operation::Scan => (
             "scans",
             "List keys in order",
@@ -138,7 +167,7 @@ fn query_parameter(name: &str) -> Value {
         "from" => ("Starts the listing at this key, inclusive.", string),
         "after" => (
             "Starts the listing after this key. If the value is a common prefix of this scan, all \
-             keys with that prefix are skipped. It cannot be combined with `from` or `token`.",
+             keys with that prefix are skipped. It cannot be combined with `from`.",
             string,
         ),
         "delimiter" => (
@@ -155,9 +184,33 @@ fn query_parameter(name: &str) -> Value {
             "Whether to include the values. A page contains at most 4 MiB of values.",
             json!({ "type": "boolean", "default": false }),
         ),
-        _ => panic!("the query parameter {name} has no description"),
+        _ => option_parameter(name),
     };
     json!({ "name": name, "in": "query", "description": description, "schema": schema })
+}
+
+/// Returns the description and the schema of a query parameter that selects a variant of a request.
+fn option_parameter(name: &str) -> (&'static str, Value) {
+    let flag = json!({ "type": "boolean", "default": false });
+    match name {
+        "end" => ("Lists only the keys before this key.", json!({ "type": "string" })),
+        "reverse" => ("Whether to list the same range in descending order.", flag),
+        "all" => ("Deletes every key of the bucket. It cannot be combined with `prefix`.", flag),
+        "wait" => (
+            "The number of seconds to wait until the entity tag differs from `if-none-match`, or \
+             without that header, until a key exists. The tag of a scan then covers the whole range.",
+            json!({ "type": "integer", "minimum": 0, "maximum": WAIT_SECONDS_MAX }),
+        ),
+        "format" => (
+            "The format of a single value, instead of the one that `Accept` selects.",
+            json!({ "type": "string", "enum": ["raw", "json"] }),
+        ),
+        "kv" => (
+            "The mode of the new bucket. This parameter is required.",
+            json!({ "type": "string", "enum": ["siblings", "strong"] }),
+        ),
+        _ => panic!("the query parameter {name} has no description"),
+    }
 }
 
 /// Returns the parameters that are sent in the path or in headers.
@@ -180,8 +233,23 @@ fn path_and_header_parameters() -> Value {
         },
         "if-none-match": {
             "name": "if-none-match", "in": "header",
-            "description": "With `*`, the write succeeds only if the key does not exist. The header requires a strong bucket and cannot be combined with a context.",
-            "schema": { "type": "string", "const": "*" },
+            "description": "Entity tags, or `*` for any existing key. If one matches, a read returns 304 and a write fails with 412. A write with this header requires a strong bucket.",
+            "schema": { "type": "string" },
+        },
+        "if-match": {
+            "name": "if-match", "in": "header",
+            "description": "Entity tags, or `*` for any existing key. The request fails with 412 unless one matches. Only a strong bucket checks this atomically with a write.",
+            "schema": { "type": "string" },
+        },
+        "x-quorate-ttl": {
+            "name": "x-quorate-ttl", "in": "header",
+            "description": "The number of seconds after which the value expires.",
+            "schema": { "type": "integer", "minimum": 1, "maximum": TTL_SECONDS_MAX },
+        },
+        "x-quorate-level": {
+            "name": "x-quorate-level", "in": "header",
+            "description": "The consistency level, as an alternative to the parameter `level`.",
+            "schema": { "type": "string" },
         },
     })
 }
@@ -191,6 +259,22 @@ fn response_headers() -> Value {
         "x-quorate-context": {
             "description": "The opaque causal context of the values that the client has read or written. It is omitted after a write that left other siblings; read the key to get them.",
             "schema": { "type": "string", "maxLength": CONTEXT_TEXT_MAX },
+        },
+        "etag": {
+            "description": "The entity tag, which changes with every write. It is omitted after a write that left other siblings.",
+            "schema": { "type": "string" },
+        },
+        "x-quorate-expires": {
+            "description": "The time at which the key expires, in Unix milliseconds.",
+            "schema": { "type": "integer" },
+        },
+        "x-quorate-ttl": {
+            "description": "The number of seconds until the key expires, rounded up.",
+            "schema": { "type": "integer" },
+        },
+        "x-quorate-type": {
+            "description": "Present if the key holds a counter or a set.",
+            "schema": { "type": "string", "enum": ["counter", "set"] },
         },
         "x-quorate-siblings": {
             "description": "The number of concurrent values and deletions.",
@@ -271,6 +355,29 @@ fn error_responses(schemas: &mut Schemas) -> Value {
     responses
 }
 
+fn json_response<T>(description: &str, headers: &[&[&str]], schemas: &mut Schemas) -> Value {
+    let mut response = response(description, headers);
+    response["content"]["application/json"] = json_body::<T>(schemas);
+    response
+}
+
+fn not_modified() -> Value {
+    response("The entity tag matches `if-none-match`.", &[SCAN_HEADERS, &["etag"]])
+}
+
+fn request_body(operation: Operation, schemas: &mut Schemas) -> Option<Value> {
+    let mut document = |rust_type| json!({ "application/json": { "schema": schemas.add(rust_type, Direction::Request) } });
+    let (description, content) = match operation {
+        Operation::Put => {
+            ("The value as raw bytes. Its content type is stored.", json!({ "*/*": raw_value() }))
+        }
+        Operation::Update => ("The update.", document(type_name::<UpdateDocument>())),
+        Operation::Batch => ("The operations.", document(type_name::<BatchDocument>())),
+        _ => return None,
+    };
+    Some(json!({ "required": true, "description": description, "content": content }))
+}
+
 fn success_responses(operation: Operation, schemas: &mut Schemas) -> Value {
     match operation {
         Operation::Get | Operation::Head => {
@@ -284,12 +391,13 @@ fn success_responses(operation: Operation, schemas: &mut Schemas) -> Value {
             if operation == Operation::Get {
                 let values = json_body::<ValuesDocument<'_>>(schemas);
                 let parts = json!({ "schema": { "type": "string", "format": "binary" } });
-                one["content"] =
-                    json!({ "application/octet-stream": raw_value(), "application/json": values });
+                let typed = json_body::<TypedDocument<'_>>(schemas);
+                let either = json!({ "schema": { "anyOf": [values["schema"], typed["schema"]] } });
+                one["content"] = json!({ "*/*": raw_value(), "application/json": either });
                 several["content"] =
                     json!({ "application/json": values, "multipart/mixed": parts });
             }
-            json!({ "200": one, "300": several })
+            json!({ "200": one, "300": several, "304": not_modified() })
         }
         Operation::Put | Operation::Delete => {
             let description =
@@ -297,10 +405,28 @@ fn success_responses(operation: Operation, schemas: &mut Schemas) -> Value {
             json!({ "204": response(description, &[SCAN_HEADERS, KEY_HEADERS]) })
         }
         Operation::Scan => {
-            let mut page = response("One page of keys.", &[SCAN_HEADERS]);
-            page["content"]["application/json"] = json_body::<PageDocument<'_>>(schemas);
-            json!({ "200": page })
+            let headers = [SCAN_HEADERS, &["etag"]];
+            let page = json_response::<PageDocument<'_>>("One page of keys.", &headers, schemas);
+            json!({ "200": page, "304": not_modified() })
         }
+        Operation::Update => {
+            let headers = [SCAN_HEADERS, KEY_HEADERS, &["x-quorate-type"]];
+            let value = json_response::<TypedDocument<'_>>("The new value.", &headers, schemas);
+            let hidden = "The update succeeded, but the caller may not read the key.";
+            json!({ "200": value, "204": response(hidden, &[SCAN_HEADERS, KEY_HEADERS]) })
+        }
+        Operation::Batch => {
+            let description = "The batch ran. Each operation has its own status.";
+            json!({ "200": json_response::<ResultsDocument>(description, &[SCAN_HEADERS], schemas) })
+        }
+        Operation::DeletePrefix => {
+            let description = "One page of keys was processed.";
+            json!({ "200": json_response::<DeletionDocument>(description, &[SCAN_HEADERS], schemas) })
+        }
+        Operation::CreateBucket => json!({
+            "200": response("The caller already owns this bucket.", &[&["x-request-id"]]),
+            "201": response("The bucket was created.", &[&["x-request-id"]]),
+        }),
         Operation::Document => {
             let content = json!({ "application/json": { "schema": { "type": "object" } } });
             json!({ "200": { "description": "This document.", "content": content } })
@@ -318,9 +444,9 @@ fn operation_json(operation: Operation, schemas: &mut Schemas) -> Value {
         "responses": success_responses(operation, schemas),
     });
     let (parameters, errors): (&[&str], &[&str]) = match operation {
-        Operation::Get | Operation::Head => (&["bucket", "key"], &["NoSuchKey"]),
-        Operation::Put => (
-            &["bucket", "key", "x-quorate-context", "if-none-match"],
+        Operation::Get | Operation::Head => (&["bucket", "key"], &["NoSuchKey", "ConditionFailed"]),
+        Operation::Put | Operation::Update => (
+            &["bucket", "key"],
             &[
                 "NoSuchBucket",
                 "RequestTimeout",
@@ -331,27 +457,26 @@ fn operation_json(operation: Operation, schemas: &mut Schemas) -> Value {
             ],
         ),
         Operation::Delete => (
-            &["bucket", "key", "x-quorate-context"],
+            &["bucket", "key"],
             &["NoSuchBucket", "Conflict", "ConditionFailed", "InsufficientStorage"],
         ),
-        Operation::Scan => (&["bucket"], &["NoSuchBucket"]),
+        Operation::Scan => (&["bucket"], &["NoSuchBucket", "ConditionFailed"]),
+        Operation::DeletePrefix => (&["bucket"], &["NoSuchBucket"]),
+        Operation::Batch => (&["bucket"], &["NoSuchBucket", "RequestTimeout", "BatchTooLarge"]),
+        Operation::CreateBucket => (&["bucket"], &["BucketExists"]),
         Operation::Document => {
             item["security"] = json!([]);
             return item;
         }
     };
-    let parameters = parameters.iter().chain(operation.parameters());
+    let parameters = parameters.iter().chain(operation.headers()).chain(operation.parameters());
     item["parameters"] = parameters.map(|name| reference("parameters", name)).collect();
     for name in COMMON_ERRORS.iter().chain(errors) {
         let (_, kinds, _) = ERRORS.iter().find(|(known, ..)| known == name).unwrap();
         item["responses"][kinds[0].status().as_str()] = reference("responses", name);
     }
-    if operation == Operation::Put {
-        item["requestBody"] = json!({
-            "required": true,
-            "description": "The value as raw bytes.",
-            "content": { "application/octet-stream": raw_value() },
-        });
+    if let Some(body) = request_body(operation, schemas) {
+        item["requestBody"] = body;
     }
     item
 }
@@ -394,7 +519,7 @@ fn document() -> Document {
         security: json!([{ "bearer": [] }, { "signature": [] }]),
         tags: json!([
             { "name": "keys", "description": "Operations on a single key." },
-            { "name": "scans", "description": "Ordered listings of keys." },
+            { "name": "scans", "description": "Operations on a bucket or on many keys." },
             { "name": "api", "description": "The description of the API." },
         ]),
         paths,

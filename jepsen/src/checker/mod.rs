@@ -10,6 +10,8 @@
 pub mod call;
 pub mod content;
 pub mod counter;
+pub mod events;
+pub mod key_types;
 pub mod last_write;
 pub mod linearizable;
 pub mod listing;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::regular::StalePolicy;
 use super::{
-    Finding, Verdict, content, counter, last_write, linearizable, listing, progress, regular, set,
-    siblings, versions,
+    Finding, Verdict, content, counter, key_types, last_write, linearizable, listing, progress,
+    regular, set, siblings, versions,
 };
 use crate::history::Entry;
 
@@ -27,6 +27,8 @@ pub enum Workload {
     Counter,
     /// Objects in a versioned bucket.
     Versions,
+    /// Counters, sets and expiring keys of the key-value API.
+    KeyTypes,
 }
 
 impl Workload {
@@ -39,6 +41,7 @@ impl Workload {
         let has_context = entries.iter().any(|entry| entry.context.is_some());
         let has_function = |f: &str| entries.iter().any(|entry| entry.f == f);
         match (adds, has_array_reads) {
+            _ if has_function("increment") => Self::KeyTypes,
             (false, _) if has_function("versions") => Self::Versions,
             // Contexts do not identify the siblings workload, because single-value keys also have
             // them. A `cas` rules that workload out.
@@ -157,6 +160,7 @@ pub fn check(entries: &[Entry], requirements: &Requirements) -> anyhow::Result<V
         }
         Workload::Siblings => vec![siblings::check(entries, requirements.siblings_max)?],
         Workload::Set => vec![set::check(entries, stale)?],
+        Workload::KeyTypes => vec![key_types::check(entries, requirements.skew)?],
         Workload::Counter => vec![counter::check(entries)?],
         Workload::Versions => vec![versions::check(entries)?, content::check(entries)?],
     };
@@ -198,11 +202,12 @@ impl FromStr for Workload {
     fn from_str(text: &str) -> Result<Self, UnknownName> {
         Ok(match text {
             "register" | "objects" | "delete-recreate" | "lww" | "list" | "multipart"
-            | "cas-register" | "creators" | "kv-register" => Self::Register,
+            | "cas-register" | "creators" | "kv-register" | "events" => Self::Register,
             "siblings" => Self::Siblings,
             "set" => Self::Set,
             "counter" => Self::Counter,
             "versions" => Self::Versions,
+            "key-types" | "strong-key-types" => Self::KeyTypes,
             _ => return Err(UnknownName(text.to_owned())),
         })
     }

@@ -28,7 +28,7 @@ pub use clock::{ClockSource, faketime_library};
 pub use convergence::await_convergence;
 pub use disk::Disk;
 pub use link::LinkQuality;
-pub use switch::{PacketStats, Switch, between};
+pub use switch::{PacketStats, Switch, between, clients_address};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, Machines};

@@ -34,6 +34,12 @@ const BUFFER_BYTES: usize = 65_536;
 /// The last byte of the clients' address.
 const CLIENTS_ADDRESS: u8 = 254;
 
+/// Returns the IP address at which the nodes reach the clients. No fault affects it.
+#[must_use]
+pub fn clients_address() -> Ipv4Addr {
+    address(CLIENTS)
+}
+
 /// Returns the IP address of a host.
 #[must_use]
 pub(super) fn address(host: usize) -> Ipv4Addr {

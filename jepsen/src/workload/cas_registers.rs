@@ -7,8 +7,11 @@ use crate::content::BodySizes;
 /// The number of keys is small so that most conditional writes contend.
 const KEYS: u64 = 5;
 
+/// The prefix of the keys. No other object of a run has it.
+pub(crate) const KEY_PREFIX: &str = "s";
+
 fn key(number: u64) -> String {
-    format!("s{number}")
+    format!("{KEY_PREFIX}{number}")
 }
 
 pub(super) async fn step(worker: &mut Worker, node: usize) {

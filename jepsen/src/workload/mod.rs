@@ -5,6 +5,7 @@ mod cas_registers;
 mod context;
 mod counters;
 mod creators;
+mod key_types;
 mod kv_registers;
 mod lists;
 mod packing;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use anyhow::bail;
 use futures_util::future::join_all;
 
+pub(crate) use cas_registers::KEY_PREFIX as REGISTER_PREFIX;
 pub use context::{RequestCounts, WorkloadContext};
 pub use worker::{Completion, KvRead, Target, Worker};
 
@@ -59,9 +61,15 @@ pub enum Workload {
     Versions,
     /// Reads, writes and deletes of objects that the nodes pack and repack.
     Packing,
+    /// The compare-and-swap register workload in a bucket whose events a webhook receives.
+    Events,
+    /// Counters, sets and expiring keys in a key-value bucket with siblings.
+    KeyTypes,
+    /// Counters, sets and expiring keys in a key-value bucket with single-value keys.
+    StrongKeyTypes,
 }
 
-const NAMES: [(Workload, &str); 13] = [
+const NAMES: [(Workload, &str); 16] = [
     (Workload::Register, "register"),
     (Workload::CasRegister, "cas-register"),
     (Workload::Creators, "creators"),
@@ -75,6 +83,9 @@ const NAMES: [(Workload, &str); 13] = [
     (Workload::KvRegister, "kv-register"),
     (Workload::Versions, "versions"),
     (Workload::Packing, "packing"),
+    (Workload::Events, "events"),
+    (Workload::KeyTypes, "key-types"),
+    (Workload::StrongKeyTypes, "strong-key-types"),
 ];
 
 /// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
@@ -106,7 +117,7 @@ impl Workload {
         match self {
             Self::Register | Self::DeleteRecreate => "strict",
             Self::Lww => "eventual",
-            Self::Siblings => "quorum",
+            Self::Siblings | Self::KeyTypes => "quorum",
             _ => "strong",
         }
     }
@@ -114,7 +125,7 @@ impl Workload {
     /// Returns whether the workload's bucket has single-value keys in the key-value API.
     #[must_use]
     pub const fn has_strong_keys(self) -> bool {
-        matches!(self, Self::KvRegister)
+        matches!(self, Self::KvRegister | Self::StrongKeyTypes)
     }
 
     /// Returns whether the workload's bucket is versioned.
@@ -141,7 +152,15 @@ impl Workload {
     /// Returns whether the workload also stores write-once objects. This requires a register
     /// history.
     const fn has_write_once_objects(self) -> bool {
-        !matches!(self, Self::Set | Self::Siblings | Self::Counter | Self::Versions)
+        !matches!(
+            self,
+            Self::Set
+                | Self::Siblings
+                | Self::Counter
+                | Self::Versions
+                | Self::KeyTypes
+                | Self::StrongKeyTypes
+        )
     }
 
     /// Returns a split size that the workload's index shards exceed within seconds, or `None` if the
@@ -180,7 +199,7 @@ impl Workload {
             match self {
                 Self::Register => registers::step(&mut worker, node, 0).await,
                 Self::DeleteRecreate => registers::step(&mut worker, node, 25).await,
-                Self::CasRegister => cas_registers::step(&mut worker, node).await,
+                Self::CasRegister | Self::Events => cas_registers::step(&mut worker, node).await,
                 Self::Creators => creators::step(&mut worker, node).await,
                 Self::Counter => worker.counter_step(node).await,
                 Self::Lww => registers::step(&mut worker, node, 5).await,
@@ -189,6 +208,9 @@ impl Workload {
                 Self::Multipart => worker.multipart_step(node).await,
                 Self::Siblings => siblings::step(&mut worker, node).await,
                 Self::KvRegister => kv_registers::step(&mut worker, node).await,
+                Self::KeyTypes | Self::StrongKeyTypes => {
+                    key_types::step(&mut worker, node, self.level()).await
+                }
                 Self::Packing => packing::step(&mut worker, node).await,
                 Self::Versions => versions::step(&mut worker, node).await,
             }
@@ -214,7 +236,7 @@ impl Workload {
             Self::Register | Self::DeleteRecreate | Self::Lww => {
                 registers::read_all(worker, node).await;
             }
-            Self::CasRegister => cas_registers::read_all(worker, node).await,
+            Self::CasRegister | Self::Events => cas_registers::read_all(worker, node).await,
             Self::Creators => creators::read_all(worker, node).await,
             Self::Counter => worker.read_counters(node).await,
             Self::List => lists::read_all(worker, node).await,
@@ -222,6 +244,10 @@ impl Workload {
             Self::Multipart => worker.read_uploads(node).await,
             Self::Siblings => siblings::read_all(worker, node).await,
             Self::KvRegister => kv_registers::read_all(worker, node).await,
+            Self::KeyTypes | Self::StrongKeyTypes => {
+                key_types::read_all(worker, node, self.all_replicas_level().unwrap_or("strong"))
+                    .await;
+            }
             Self::Packing => packing::read_all(worker, node).await,
             Self::Versions => versions::read_all(worker, node).await,
         }

@@ -70,7 +70,7 @@ pub fn generate_packs_plan(seed: Seed, span: Duration) -> Plan {
     generate_workload_plan(seed, span, &["packs"])
 }
 
-fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
+pub(super) fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     let inner = pick_workload(seed, names);
     let base = (inner.draw)(seed, span);
     // At sloppy levels, the destroyed disk may hold the only acknowledged replica of a write.

@@ -5,8 +5,10 @@
 //! [`ALL`].
 
 pub mod buckets;
+pub mod events;
 pub mod healing;
 pub mod health;
+pub mod key_types;
 pub mod members;
 pub mod objects;
 pub mod packs;
@@ -143,10 +145,34 @@ pub const ALL: &[Scenario] = &[
         run: strong::values::run,
     },
     Scenario {
+        name: "events",
+        about: "every write to a subscribed bucket reaches two failing targets, and no other event does",
+        draw: events::generate_plan,
+        run: events::run,
+    },
+    Scenario {
+        name: "moved-events",
+        about: "like 'events', while members change or shards are split",
+        draw: events::generate_moving_plan,
+        run: events::run,
+    },
+    Scenario {
         name: "sloppy",
         about: "sloppy buckets accept writes while replicas are down, and converge after they return",
         draw: sloppy::generate_plan,
         run: sloppy::run,
+    },
+    Scenario {
+        name: "key-types",
+        about: "counters and sets merge exactly, and expired keys stay absent, with sloppy quorums",
+        draw: key_types::generate_plan,
+        run: key_types::run,
+    },
+    Scenario {
+        name: "strong-key-types",
+        about: "like 'key-types', in a strong bucket",
+        draw: key_types::generate_strong_plan,
+        run: key_types::run,
     },
     Scenario {
         name: "graves",

@@ -32,7 +32,12 @@ const SET_SIZE_FACTOR: i64 = 12;
 /// Generates the plan for `seed`.
 #[must_use]
 pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
-    let inner = members::pick_workload(seed, WORKLOADS);
+    generate_workload_plan(seed, span, WORKLOADS)
+}
+
+/// Generates a plan whose workload is one of the scenarios in `names`.
+pub(super) fn generate_workload_plan(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
+    let inner = members::pick_workload(seed, names);
     let base = (inner.draw)(seed, span);
     let heals = seed.of("heals").happens(250);
     let mut plan = Plan {

@@ -4,11 +4,16 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod changes;
+mod contention;
 mod corruption;
 mod harness;
+mod import;
 mod outages;
+mod outbox;
 mod races;
 mod registers;
 mod registry;
+mod replicas;
 mod rules;
+mod site_registry;
 mod uploads;

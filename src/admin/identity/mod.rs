@@ -30,3 +30,4 @@ pub use target::DEFAULT_ACCOUNT;
 
 pub(super) use deletion::check_credential_deletion;
 pub(super) use routes::routes;
+pub(super) use target::find_account;

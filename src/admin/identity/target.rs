@@ -44,7 +44,10 @@ impl FromRequestParts<Arc<dyn ClusterControl>> for Target {
 }
 
 /// Finds an account by its number, its owner ID, or the access key ID or name of its credential.
-fn find_account(registry: &Registry, selector: &str) -> Result<OwnerId, AdminError> {
+pub(in crate::admin) fn find_account(
+    registry: &Registry,
+    selector: &str,
+) -> Result<OwnerId, AdminError> {
     let is_default = selector == DEFAULT_ACCOUNT;
     let owner = if is_default { Registry::root_account() } else { OwnerId(selector.to_owned()) };
     let credential = registry.credential_of(&owner).or_else(|| registry.credential(selector));

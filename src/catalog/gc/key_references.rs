@@ -86,13 +86,23 @@ impl GarbageCollector {
         if read.held_by != HeldBy::Quorum {
             return Ok(None);
         }
-        let Some(object_row) = read.row else { return Ok(Some(references)) };
-        references.add_optional(object_row.object.as_ref().map(|live| &live.body));
+        let record = read.row.as_ref();
+        references.add_optional(record.and_then(|row| row.object.as_ref()).map(|live| &live.body));
         // Read the versions after the object record, because a version moves from the object record
         // to its own row and never back.
-        let is_certain = object_row.version_state.is_none()
+        let has_versions =
+            record.is_some_and(|row| row.version_state.is_some()) || self.may_be_unlinked(object);
+        let is_certain = !has_versions
             || self.add_version_references(&mut references, object, replication, referrers).await?;
         Ok(is_certain.then_some(references))
+    }
+
+    /// Returns whether a key may have version rows that its object record does not account for. The
+    /// row of a replica is stored before the object record is written.
+    fn may_be_unlinked(&self, object: &ObjectName) -> bool {
+        let bucket =
+            bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
+        bucket.is_some_and(|it| it.is_versioned()) && !is_planted(Mutation::UnlinkedReplicaFreed)
     }
 
     /// Adds the extents referenced by the selected versions. Returns `false` if a quorum does not

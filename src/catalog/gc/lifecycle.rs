@@ -18,6 +18,7 @@
 //!   idempotent. An expired object does not get two delete markers, because the second deletion
 //!   finds a different write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
+//! - *A replication target has not received a version.* The version is retained, as in S3.
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
 //!   its peers (`NodeContext::time_of_day`).
 //! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
@@ -38,11 +39,13 @@ use crate::catalog::locks::Bypass;
 use crate::catalog::segments::segments_of;
 use crate::catalog::uploads::ListUploads;
 use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
+use crate::catalog::write_context::WriteContext;
 use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
 use crate::registry::BucketRecord;
 use crate::registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
+use crate::registry::settings::{ChangeSource, Purpose, SiteAccess};
 use crate::replication::{Level, Outcome};
 use crate::ring::ShardSegment;
 use crate::types::{BucketId, Key};
@@ -186,7 +189,8 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        (bucket.level == Level::Strong && has_rules).then_some(bucket)
+        let is_writable = bucket.settings.site_access == SiteAccess::Writable;
+        (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
     async fn expire_versions(
@@ -199,7 +203,9 @@ impl GarbageCollector {
         let mut request = ListVersions { prefix, max: PAGE_ENTRIES, ..ListVersions::default() };
         let mut ranker = VersionRanker::default();
         loop {
-            let Some(bucket) = self.bucket_with_rules(bucket.id) else { return Ok(()) };
+            // The other sites receive the expirations from the home.
+            let current = self.bucket_with_rules(bucket.id).filter(|it| it.settings.is_home());
+            let Some(bucket) = current else { return Ok(()) };
             let now = self.catalog.coordinator.site().time_of_day();
             let page = self.catalog.list_versions_in(&bucket, Some(segment), &request).await?;
             let mut ranked = Vec::new();
@@ -263,6 +269,9 @@ impl GarbageCollector {
         rank: VersionPosition,
     ) -> Result<(), CatalogError> {
         let Some(deletion) = version.expiry(rank) else { return Ok(()) };
+        if Box::pin(self.awaits_replication(bucket, version)).await? {
+            return Ok(());
+        }
         let label = match rank {
             VersionPosition::Current => "object",
             VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. }
@@ -272,7 +281,8 @@ impl GarbageCollector {
             }
             VersionPosition::LoneMarker | VersionPosition::Noncurrent { .. } => "version",
         };
-        match self.catalog.delete_object(bucket, &version.head.key, deletion).await {
+        let catalog = self.catalog.with_context(WriteContext::of(ChangeSource::Lifecycle));
+        match catalog.delete_object(bucket, &version.head.key, deletion).await {
             Ok(_) => {
                 LIFECYCLE_ACTIONS.with_label_values(&[label]).inc();
                 probe::sometimes("a lifecycle rule expires a version");
@@ -284,6 +294,22 @@ impl GarbageCollector {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns whether a replication target has yet to receive `version`.
+    async fn awaits_replication(
+        &self,
+        bucket: &BucketRecord,
+        version: &ListedVersion,
+    ) -> Result<bool, CatalogError> {
+        let targets = || bucket.settings.subscriptions.of(Purpose::Replication);
+        if version.is_marker || targets().next().is_none() {
+            return Ok(false);
+        }
+        let id = bucket.is_versioned().then_some(version.id);
+        let outbox = self.catalog.read_object_row(bucket, &version.head.key).await?.row;
+        let outbox = outbox.and_then(|row| row.outbox);
+        Ok(outbox.is_some_and(|outbox| targets().any(|target| outbox.is_pending(target.id, id))))
     }
 
     async fn abort_incomplete_uploads(

@@ -351,7 +351,7 @@ impl GarbageCollector {
         let referenced_extents = self.referenced_extents(object, n, &suspects).await?;
         let (partition, since) =
             (self.partition_of(object)?, self.catalog.coordinator.site().date());
-        let referrers = |started_at| Some(self.referrers(object, started_at));
+        let referrers = |started_at| Some(self.all_referrers(object, started_at));
         let rows = self.catalog.coordinator.replica().rows();
         let mut batch = Batch::new();
         for OrphanCandidate { candidate, n, started_at } in suspects {
@@ -386,7 +386,16 @@ impl GarbageCollector {
         Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
     }
 
-    /// Returns the versions that may reference an extent whose write started at `started_at`.
+    /// Returns all versions that may reference an extent. A replica keeps the name of its original,
+    /// so it can be much older than its data.
+    fn all_referrers(&self, object: &ObjectName, started_at: HybridTime) -> Referrers {
+        match is_planted(Mutation::OldReplicaFreed) {
+            true => self.referrers(object, started_at),
+            false => Referrers::Since(HybridTime::default()),
+        }
+    }
+
+    /// Returns the local versions that may reference an extent whose write started at `started_at`.
     ///
     /// Older versions cannot reference it, allowing for clock skew: a part is timestamped by its
     /// gateway, but the version by the node that completes the upload. If the bucket uses erasure
@@ -415,12 +424,27 @@ impl GarbageCollector {
         if object.is_pack() {
             return self.referenced_packs(object, replication, suspects).await;
         }
+        // A key can have many versions, so the recent ones are searched first.
+        let recent = suspects.iter().map(|it| self.referrers(object, it.started_at)).min();
+        let all = suspects.iter().map(|it| self.all_referrers(object, it.started_at)).min();
+        let referenced = self.referenced_by((object, replication), recent, suspects).await?;
+        if recent == all || suspects.iter().all(|it| referenced.contains(&it.candidate.extent.id)) {
+            return Ok(referenced);
+        }
+        self.referenced_by((object, replication), all, suspects).await
+    }
+
+    /// Works like [`GarbageCollector::referenced_extents`], but reads only the given versions.
+    async fn referenced_by(
+        &self,
+        (object, replication): (&ObjectName, ReplicationParams),
+        referrers: Option<Referrers>,
+        suspects: &[OrphanCandidate],
+    ) -> Result<BTreeSet<ExtentId>, CatalogError> {
         let no_quorum = || {
             let reason = "the object record is not yet stored on a quorum of replicas".to_owned();
             CatalogError::Internal { reason }
         };
-        let referrers: Vec<_> =
-            suspects.iter().map(|suspect| self.referrers(object, suspect.started_at)).collect();
         let references = self
             .references_of_key(object, replication, referrers.into_iter())
             .await?
@@ -433,7 +457,7 @@ impl GarbageCollector {
             {
                 break;
             }
-            let extents = load_manifest(&self.catalog.blobs, manifest, n).await?;
+            let extents = load_manifest(&self.catalog.blobs, manifest, replication.n).await?;
             referenced_extents.extend(extents.iter().map(|extent| extent.id));
         }
         Ok(referenced_extents)

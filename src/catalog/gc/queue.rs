@@ -14,7 +14,7 @@
 //!   with different parts before the first completion is acknowledged. The upload then produces two
 //!   objects.
 //! - A version may reference extents that are newer than itself, if it was moved to another storage
-//!   class.
+//!   class or is a replica.
 //!
 //! A pack is the exception: it belongs to many keys. A dropped reference to a pack therefore stores
 //! a [`PackNote`] for the pack collector instead of a queue entry.

@@ -58,6 +58,7 @@ fn stored_object(body: BodyLocation) -> Box<StoredObject> {
         lock: ObjectLock::default(),
         settings: ObjectSettings::default(),
         data_write: None,
+        stamps: None,
         class: crate::registry::settings::StorageClass::Standard,
         encryption: None,
     })

@@ -45,7 +45,7 @@ pub(in crate::catalog) struct StoredBody {
 
 /// The treatment of a body that fits in one message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum SmallBodies {
+pub(in crate::catalog) enum SmallBodies {
     /// The body is stored inline or as one extent, depending on its size.
     Store,
     /// The body is returned as inline data regardless of its size, and the caller stores it.
@@ -131,7 +131,7 @@ impl Catalog {
     }
 
     /// Reads a body to its end and stores it inline or as extents, depending on its size.
-    pub(super) async fn store_body(
+    pub(in crate::catalog) async fn store_body(
         &self,
         params: BlobWriteParams,
         body: &mut dyn BodySource,

@@ -106,6 +106,9 @@ impl Catalog {
         key: &Key,
         condition: &WriteCondition,
     ) -> Result<DeletionResult, CatalogError> {
+        if !condition.is_always() {
+            self.fetch_from_origin(bucket, key).await?;
+        }
         let condition = condition.clone();
         let update = move |current: Option<&ObjectRow>, _: &Bytes| {
             condition.evaluate(current).map(|()| RecordUpdate::default())

@@ -6,8 +6,10 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
 use crate::blob::{Blobs, ExtentRef};
+use crate::catalog::delivery_state::DeliveryState;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
+use crate::catalog::origin::OriginReader;
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
 use crate::catalog::service::Catalog;
@@ -27,11 +29,15 @@ pub struct ObjectReader {
     pub head: ObjectRecord,
     /// The consistency level that the read achieved.
     pub served: ServiceLevel,
+    /// The pending and failed changes of the key.
+    pub delivery: DeliveryState,
     blobs: Blobs,
     n: usize,
     routing: Bytes,
     location: BodyLocation,
     inline: Bytes,
+    /// The source of the data, if the object is still in the origin of an import.
+    origin: Option<OriginReader>,
 }
 
 impl Catalog {
@@ -50,8 +56,30 @@ impl Catalog {
     ) -> Result<ObjectReader, CatalogError> {
         let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
         let record = found.to_record(key);
-        let FoundVersion { object: StoredObject { body: location, .. }, inline, served, .. } =
-            found;
+        let FoundVersion {
+            object: StoredObject { body: location, .. },
+            inline,
+            served,
+            delivery,
+            origin,
+            ..
+        } = found;
+        Ok(ObjectReader {
+            served,
+            delivery,
+            origin,
+            ..self.reader_of(bucket, record, location, inline)?
+        })
+    }
+
+    /// Returns a reader for the data of an object whose record has been read.
+    pub(in crate::catalog) fn reader_of(
+        &self,
+        bucket: &BucketRecord,
+        head: ObjectRecord,
+        location: BodyLocation,
+        inline: Bytes,
+    ) -> Result<ObjectReader, CatalogError> {
         if let BodyLocation::Inline { crc, .. } = location
             && !crc.matches(&inline)
         {
@@ -59,15 +87,16 @@ impl Catalog {
                 reason: "the inline data does not match the checksum in the object record".into(),
             });
         }
-        let (blobs, n) = (self.blobs.clone(), usize::from(bucket.n));
         Ok(ObjectReader {
-            head: record,
-            served,
-            blobs,
-            n,
-            routing: routing_of(bucket, key),
+            routing: routing_of(bucket, &head.key),
+            head,
+            served: ServiceLevel { level: bucket.level, degraded: false },
+            delivery: DeliveryState::default(),
+            blobs: self.blobs.clone(),
+            n: usize::from(bucket.n),
             location,
             inline,
+            origin: None,
         })
     }
 
@@ -84,6 +113,20 @@ impl Catalog {
         let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
         Ok((found.to_record(key), found.served))
     }
+
+    /// Works like [`Catalog::head_object`], and also returns the delivery state of the version.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Catalog::get_object`].
+    pub async fn head_with_delivery(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        version: Option<VersionId>,
+    ) -> Result<(ObjectRecord, ServiceLevel, DeliveryState), CatalogError> {
+        let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
+        Ok((found.to_record(key), found.served, found.delivery))
+    }
 }
 
 impl ObjectReader {
@@ -94,6 +137,9 @@ impl ObjectReader {
         let range = range.start.min(self.head.size)..range.end.min(self.head.size);
         if range.is_empty() {
             return Box::pin(futures_util::stream::empty());
+        }
+        if let Some(read_from_origin) = &self.origin {
+            return read_from_origin(range);
         }
         match &self.head.encryption {
             None => self.read_stored(range),
@@ -109,10 +155,7 @@ impl ObjectReader {
         encryption: &Encryption,
         range: Range<u64>,
     ) -> Result<ByteStream, CatalogError> {
-        let sizes = match &self.head.parts[..] {
-            [] => vec![self.head.size],
-            parts => parts.iter().map(|part| part.size).collect(),
-        };
+        let sizes = encryption.body_sizes(self.head.size, &self.head.parts);
         let (key, bodies) = encryption.bodies(sizes)?;
         let (decryptor, stored) = Decryptor::new(key, bodies, range)?;
         Ok(decrypted(decryptor, self.read_stored(stored)))

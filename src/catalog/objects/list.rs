@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
+use crate::catalog::origin::import_of;
 use crate::catalog::pagination::{page_start, scan_nonempty_page};
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::ObjectRow;
@@ -53,6 +54,18 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     pub async fn list_objects(
+        &self,
+        bucket: &BucketRecord,
+        request: &ListObjects,
+    ) -> Result<ListPage, CatalogError> {
+        if import_of(bucket).is_some() {
+            return Box::pin(self.list_with_origin(bucket, request)).await;
+        }
+        self.list_own_objects(bucket, request).await
+    }
+
+    /// Lists one page of the keys that the bucket itself stores.
+    pub(super) async fn list_own_objects(
         &self,
         bucket: &BucketRecord,
         request: &ListObjects,

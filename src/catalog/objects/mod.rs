@@ -8,6 +8,7 @@ mod codes;
 mod delete;
 mod get;
 mod history;
+mod import;
 mod inspect;
 mod list;
 mod location;
@@ -27,7 +28,7 @@ pub use location::{KeyLocation, ReplicaContents};
 pub use placement::{BodyPlacement, ExtentPlacement};
 pub use settings::ObjectSettingsChange;
 
-pub(super) use bodies::{StoredBody, extent_write_params};
+pub(super) use bodies::{SmallBodies, StoredBody, extent_write_params};
 pub(super) use body_swap::BodySwap;
 #[cfg(test)]
 pub(super) use get::decode_manifest;

@@ -10,11 +10,13 @@ use crate::catalog::checksum::split_by_compatibility;
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
 use crate::catalog::object_record::{PutReceipt, RecordUpdate};
+use crate::catalog::origin::import_of;
 use crate::catalog::quota_ledger::QuotaReservation;
 use crate::catalog::records::NewObject;
 use crate::catalog::row_keys::object_row;
 use crate::catalog::rows::{ObjectRow, StoredObject};
 use crate::catalog::service::Catalog;
+use crate::catalog::site_access::check_client_write;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
 use crate::env::probe;
@@ -24,6 +26,11 @@ use crate::replication::Level;
 use crate::types::{Key, UploadId};
 
 use super::bodies::SmallBodies;
+
+/// Returns whether an unconditional write may ignore the record that it replaces.
+fn allows_blind_writes(bucket: &BucketRecord) -> bool {
+    !bucket.is_versioned() && !bucket.settings.records_changes()
+}
 
 impl Catalog {
     /// Stores an object if `condition` holds at the moment of the commit. On return, the object is
@@ -81,6 +88,7 @@ impl Catalog {
             data_write: None,
             class,
             encryption: stored.encryption,
+            stamps: None,
         };
         self.check_master_key_exists(metadata.encryption.as_deref())?;
         probe::crash_point("body stored, object record not written");
@@ -109,6 +117,9 @@ impl Catalog {
         if bucket.level != Level::Strong {
             return Err(CatalogError::Unconditional { level: bucket.level });
         }
+        if import_of(bucket).is_some() {
+            Box::pin(self.prepare_condition(bucket, key, condition)).await?;
+        }
         let evaluate = |current: Option<&ObjectRow>| {
             let object = current.and_then(|row| row.object.as_ref());
             let is_own = upload.is_some() && object.is_some_and(|object| object.upload == upload);
@@ -136,10 +147,10 @@ impl Catalog {
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let is_always = condition.is_always();
-        if is_always && !bucket.is_versioned() {
+        if is_always && allows_blind_writes(bucket) {
             match self.overwrite_object_row(bucket, key, &new, started_at).await {
-                // The bucket has become versioned and nothing was written, so add a version below.
-                Err(CatalogError::BucketChanging) if self.has_become_versioned(bucket) => {}
+                // The bucket has changed and nothing was written, so update the record below.
+                Err(CatalogError::BucketChanging) if self.now_forbids_blind_writes(bucket) => {}
                 written => return written,
             }
         }
@@ -150,8 +161,8 @@ impl Catalog {
         if is_always { written.map_err(CatalogError::without_condition) } else { written }
     }
 
-    fn has_become_versioned(&self, bucket: &BucketRecord) -> bool {
-        self.registry.bucket_by_id(bucket.id).is_some_and(|now| now.is_versioned())
+    fn now_forbids_blind_writes(&self, bucket: &BucketRecord) -> bool {
+        self.registry.bucket_by_id(bucket.id).is_some_and(|now| !allows_blind_writes(&now))
     }
 
     /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.
@@ -162,6 +173,7 @@ impl Catalog {
         new: &RecordUpdate,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        check_client_write(bucket)?;
         let build = |bucket: &BucketRecord| ObjectRow {
             object: new.object.clone(),
             ..ObjectRow::last_write_wins(bucket)

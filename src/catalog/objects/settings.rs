@@ -51,6 +51,7 @@ impl Catalog {
         version: Option<VersionId>,
         change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
             // The bucket may have become versioned, which requires a different update path.
             Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
@@ -92,8 +93,7 @@ impl Catalog {
             }
             object.settings.written.get_or_insert(UnixMillis(row.written().millis()));
             object.data_write = Some(row.original_write());
-            let object = Some(object);
-            Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
+            Ok(RecordUpdate::of_metadata(object, inline))
         };
         self.update_in_place(bucket, key, Arc::new(update), started_at).await
     }
@@ -111,12 +111,14 @@ impl Catalog {
         headers: Vec<(String, String)>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         let replace = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
             let object = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
             let (headers, settings) = (headers.clone(), change(&object.settings)?);
             let data_write = Some(row.original_write());
-            let object = Some(StoredObject { headers, settings, data_write, ..object });
+            let object =
+                Some(StoredObject { headers, settings, data_write, stamps: None, ..object });
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
         self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await

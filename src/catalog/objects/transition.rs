@@ -232,11 +232,7 @@ impl Catalog {
             let mut object = change(row.object.as_ref().ok_or(CatalogError::NoSuchKey)?)?;
             object.settings.written.get_or_insert(UnixMillis(row.written().millis()));
             object.data_write = Some(row.original_write());
-            Ok(RecordUpdate {
-                object: Some(object),
-                inline: inline.clone(),
-                ..RecordUpdate::default()
-            })
+            Ok(RecordUpdate::of_metadata(object, inline))
         };
         self.update_in_place(bucket, key, Arc::new(update), started_at).await.map(drop)
     }

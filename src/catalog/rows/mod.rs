@@ -2,6 +2,8 @@
 //! no I/O.
 
 mod object;
+mod outbox;
+mod stamps;
 mod upload;
 mod version;
 mod version_state;
@@ -12,6 +14,9 @@ pub(super) use super::version_name::{
 pub(super) use object::{
     BodyLocation, ObjectRow, PackedBody, StoredObject, VersionLocation, VersionState,
 };
+pub use outbox::{ChangeSummary, PendingChange};
+pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
+pub(super) use stamps::{ChangeStamp, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};

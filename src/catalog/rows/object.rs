@@ -13,9 +13,13 @@ use crate::codec::{
     Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
 use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
 use crate::registry::BucketRecord;
 use crate::registry::settings::StorageClass;
 use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
+
+use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
+use super::stamps::Stamps;
 use crate::types::{BucketId, ByteCount, Key, UploadId};
 
 /// The location of an object's data.
@@ -91,6 +95,9 @@ pub(crate) struct StoredObject {
     /// The encryption metadata, or `None` for a plaintext object.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     pub(crate) encryption: Option<Box<Encryption>>,
+    /// The logical stamps of a replica, or of an object in a bucket that is replicated.
+    #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stamps: Option<Box<Stamps>>,
 }
 
 impl StoredObject {
@@ -109,8 +116,10 @@ impl StoredObject {
     /// Returns the format number of a record that holds this object. Each number makes the releases
     /// that would misread the object reject the record: they would serve ciphertext, or report a
     /// packed object as corrupt.
-    pub(super) const fn format_number(&self) -> u16 {
+    pub(super) fn format_number(&self) -> u16 {
         match self.body {
+            _ if self.stamps.is_some() => OUTBOX_FORMAT,
+            _ if self.encryption.as_deref().is_some_and(Encryption::is_received) => OUTBOX_FORMAT,
             BodyLocation::Packed(_) => 3,
             _ if self.is_encrypted() => 2,
             _ => 1,
@@ -220,15 +229,36 @@ pub(crate) struct ObjectRow {
     /// object is a delete marker, and a record with neither is a tombstone.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
     pub(crate) version_state: Option<VersionState>,
+    /// The pending changes, in a bucket with subscriptions. A deleted key that has any is hidden,
+    /// but it is not a tombstone.
+    #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outbox: Option<Box<Outbox>>,
+}
+
+impl OutboxRow for ObjectRow {
+    fn blank(bucket: &BucketRecord) -> Self {
+        Self::tombstone(bucket.id, bucket.epoch)
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        self.outbox.as_deref()
+    }
+
+    fn with_outbox(self, outbox: Outbox, bucket_epoch: u64) -> Self {
+        Self { outbox: outbox.stored(), bucket_epoch, ..self }
+    }
 }
 
 impl Format for ObjectRow {
     const NAME: &'static str = "object record";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 3;
+    const NEWEST: u16 = OUTBOX_FORMAT;
 
     fn number(&self) -> u16 {
-        self.object.as_ref().map_or(Self::NUMBER, StoredObject::format_number)
+        match self.outbox {
+            Some(_) => OUTBOX_FORMAT,
+            None => self.object.as_ref().map_or(Self::NUMBER, StoredObject::format_number),
+        }
     }
 }
 
@@ -257,7 +287,9 @@ impl Record for ObjectRow {
     }
 
     fn is_tombstone(&self) -> bool {
-        self.object.is_none() && self.version_state.is_none()
+        self.object.is_none()
+            && self.version_state.is_none()
+            && (!Outbox::has_entries(self.outbox()) || is_planted(Mutation::PurgePendingDeletion))
     }
 
     fn emptied(&self) -> Option<Self> {
@@ -290,7 +322,15 @@ impl ObjectRow {
     /// Returns a tombstone for the given bucket and bucket epoch.
     pub(crate) fn tombstone(bucket: BucketId, bucket_epoch: u64) -> Self {
         let version = Version::unminted();
-        Self { version, bucket, bucket_epoch, object: None, written: None, version_state: None }
+        Self {
+            version,
+            bucket,
+            bucket_epoch,
+            object: None,
+            written: None,
+            version_state: None,
+            outbox: None,
+        }
     }
 
     /// Returns the initial record for a last-write-wins write. It supersedes everything that Paxos
@@ -351,7 +391,7 @@ impl ObjectRow {
                 b"o" => row.object = decode_message(value).ok()?,
                 b"t" => row.written = decode_message(value).ok()?,
                 b"w" => row.version_state = decode_message(value).ok()?,
-                b"k" | b"q" => {}
+                b"k" | b"q" | b"x" => {}
                 _ => return None,
             }
         }

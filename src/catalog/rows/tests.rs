@@ -163,6 +163,7 @@ fn stored_object(body: BodyLocation) -> StoredObject {
         lock: ObjectLock::default(),
         settings: ObjectSettings::default(),
         data_write: None,
+        stamps: None,
         class: crate::registry::settings::StorageClass::Standard,
         encryption: None,
     }

@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::encryption::Encryption;
 use crate::causality::HybridTime;
 use crate::codec::Format;
+use crate::registry::BucketRecord;
 use crate::replication::{Record, TableId, Version, VersionOrder};
 use crate::types::{BucketId, UploadId};
 
 use super::object::{BodyLocation, ObjectRow, StoredObject, VersionState};
+use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,9 +58,33 @@ pub(in crate::catalog) struct VersionRow {
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
     pub(in crate::catalog) stored: Option<VersionContents>,
+    /// The pending changes of this version, or those that overflowed from the object record.
+    #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) outbox: Option<Box<Outbox>>,
+}
+
+impl OutboxRow for VersionRow {
+    fn blank(bucket: &BucketRecord) -> Self {
+        let (version, bucket_epoch) = (Version::unminted(), bucket.epoch);
+        let source = version.order();
+        Self { version, bucket: bucket.id, bucket_epoch, source, stored: None, outbox: None }
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        self.outbox.as_deref()
+    }
+
+    fn with_outbox(self, outbox: Outbox, bucket_epoch: u64) -> Self {
+        Self { outbox: outbox.stored(), bucket_epoch, ..self }
+    }
 }
 
 impl VersionRow {
+    /// Returns the object, or `None` for a delete marker or a deleted version.
+    pub(in crate::catalog) fn object(&self) -> Option<&StoredObject> {
+        self.stored.as_ref()?.object.as_ref()
+    }
+
     /// Returns the upload from which the version was completed, if any.
     pub(in crate::catalog) fn upload(&self) -> Option<UploadId> {
         self.stored.as_ref()?.object.as_ref()?.upload
@@ -68,11 +94,13 @@ impl VersionRow {
 impl Format for VersionRow {
     const NAME: &'static str = "version";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 3;
+    const NEWEST: u16 = OUTBOX_FORMAT;
 
     fn number(&self) -> u16 {
-        let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
-        object.map_or(Self::NUMBER, StoredObject::format_number)
+        match self.outbox {
+            Some(_) => OUTBOX_FORMAT,
+            None => self.object().map_or(Self::NUMBER, StoredObject::format_number),
+        }
     }
 }
 
@@ -123,13 +151,21 @@ impl Record for VersionRow {
     }
 
     fn is_tombstone(&self) -> bool {
+        self.stored.is_none() && !Outbox::has_entries(self.outbox())
+    }
+
+    fn is_hidden(&self) -> bool {
         self.stored.is_none()
+    }
+
+    fn brings_bytes(&self) -> bool {
+        self.stored.is_some()
     }
 
     /// Returns a tombstone that applies to no write of the object record. A missing version row
     /// must not delete the version that the object record holds.
     fn emptied(&self) -> Option<Self> {
         let source = Version::unminted().order();
-        Some(Self { stored: None, source, ..self.clone() })
+        Some(Self { stored: None, outbox: None, source, ..self.clone() })
     }
 }

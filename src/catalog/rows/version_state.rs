@@ -73,6 +73,9 @@ impl VersionState {
     ) -> Self {
         let before = current.and_then(Self::of);
         let next = before.map_or(0, |before| before.name.order.saturating_add(1));
+        // Other clusters reject a `null` version that is older than a deleted one.
+        let null_floor = current.and_then(|row| row.outbox.as_ref()?.null_floor);
+        let next = null_floor.map_or(next, |floor| next.max(floor.order.saturating_add(1)));
         let order = next.max(entry.started_at.0).max(entry.previous_order);
         let name = VersionName { order, salt: entry.salt };
         let is_null = entry.versioning == Versioning::Suspended;

@@ -96,6 +96,7 @@ impl Uploads<'_> {
             data_write: None,
             class: object.class.unwrap_or_default(),
             encryption,
+            stamps: None,
         };
         // The data already counts towards quotas as parts of an open upload, so only the object is
         // added.

@@ -31,6 +31,7 @@ use crate::catalog::records::{
 use crate::catalog::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
 use crate::catalog::service::ReplicationParams;
+use crate::catalog::site_access::check_client_write;
 use crate::catalog::versions::CLOCK_SKEW_MAX;
 use crate::causality::HybridTime;
 use crate::cipher::{Salt, WrappingKey};
@@ -71,7 +72,7 @@ impl From<u16> for NewPart {
 }
 
 /// A stored part.
-pub(super) struct StoredPart {
+pub(in crate::catalog) struct StoredPart {
     pub(in crate::catalog) summary: PartSummary,
     pub(in crate::catalog) body: BodyLocation,
     pub(in crate::catalog) salt: Option<Salt>,
@@ -97,6 +98,7 @@ impl Uploads<'_> {
         key: Key,
         object: NewObject,
     ) -> Result<(UploadId, ServiceLevel), CatalogError> {
+        check_client_write(bucket)?;
         let context = self.catalog.coordinator.site();
         let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
@@ -118,7 +120,7 @@ impl Uploads<'_> {
     }
 
     /// Writes the row of an upload or a part. `started_at` is the start time of the request.
-    pub(super) async fn write_upload(
+    pub(in crate::catalog) async fn write_upload(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -285,7 +287,7 @@ impl Uploads<'_> {
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
-    pub(super) async fn scan_parts(
+    pub(in crate::catalog) async fn scan_parts(
         &self,
         bucket: &BucketRecord,
         key: &Key,

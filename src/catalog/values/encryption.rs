@@ -12,8 +12,8 @@ use crate::codec::Crc32c;
 use crate::registry::{BucketRecord, KeyName, NamedKey};
 use crate::types::Key;
 
-use super::handle::KvStore;
-use super::kv_row::KvValue;
+use super::handle::{KeyInBucket, KvStore};
+use super::value::KvValue;
 
 /// Returns the associated data for a value's encryption. It never equals the associated data of an
 /// object's data key.
@@ -22,21 +22,28 @@ fn associated_data(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
 }
 
 impl KvStore<'_> {
-    /// Converts a value to its stored form, encrypting it if required.
-    pub(super) async fn encrypt_value(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        value: Bytes,
-    ) -> Result<KvValue, CatalogError> {
+    /// Returns the key for new values, or `None` if the cluster does not encrypt them.
+    pub(super) async fn encryption_key(self) -> Result<Option<NamedKey>, CatalogError> {
         if !self.registry.encrypts_all() {
-            return Ok(KvValue::new(value));
+            return Ok(None);
         }
         require_encryption_support(self.coordinator)?;
-        let NamedKey { generation, secret, .. } = self.registry.usual_key().await?;
+        Ok(Some(Box::pin(self.registry.usual_key()).await?))
+    }
+
+    /// Converts a value to its stored form. Every call uses a new salt.
+    pub(super) fn encrypt_value(
+        &self,
+        (bucket, key): KeyInBucket<'_>,
+        encryption_key: Option<&NamedKey>,
+        value: Bytes,
+    ) -> Result<KvValue, CatalogError> {
+        let Some(NamedKey { generation, secret, .. }) = encryption_key else {
+            return Ok(KvValue::new(value));
+        };
         let salt = Salt::new(self.coordinator.site().entropy.next_id());
         let wrapped = secret.wrap(&value, &associated_data(bucket, key), salt)?;
-        Ok(KvValue::encrypted(wrapped.into(), generation))
+        Ok(KvValue::encrypted(wrapped.into(), *generation))
     }
 
     /// Returns the checksum and the plaintext of a stored value.
@@ -79,7 +86,8 @@ impl KvStore<'_> {
             &associated_data(bucket, key),
             Salt::of_wrapped(bytes)?,
         )?;
-        *value = KvValue::encrypted(wrapped.into(), newest.generation);
+        let attributes = value.attributes.take();
+        *value = KvValue { attributes, ..KvValue::encrypted(wrapped.into(), newest.generation) };
         Ok(true)
     }
 }

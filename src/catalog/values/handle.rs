@@ -1,21 +1,33 @@
 //! The entry point to the key-value store.
 
-use crate::catalog::service::{BodyLimiter, Catalog};
-use crate::registry::Registry;
+use crate::catalog::service::Catalog;
+use crate::env::UnixMillis;
+use crate::registry::{BucketRecord, Registry};
 use crate::replication::Coordinator;
+use crate::types::Key;
+
+/// A key and its bucket.
+pub(super) type KeyInBucket<'a> = (&'a BucketRecord, &'a Key);
 
 /// Operations on the keys of the key-value API.
 #[derive(Clone, Copy)]
 pub struct KvStore<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) registry: &'a Registry,
-    pub(super) bodies: &'a BodyLimiter,
+    pub(super) catalog: &'a Catalog,
+}
+
+impl KvStore<'_> {
+    /// Returns the time with which this node compares expiry times.
+    pub(crate) fn now(self) -> UnixMillis {
+        self.coordinator.site().time_of_day()
+    }
 }
 
 impl Catalog {
     /// Returns the entry point to the key-value store.
     #[must_use]
     pub fn kv(&self) -> KvStore<'_> {
-        KvStore { coordinator: &self.coordinator, registry: &self.registry, bodies: &self.bodies }
+        KvStore { coordinator: &self.coordinator, registry: &self.registry, catalog: self }
     }
 }

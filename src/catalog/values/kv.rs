@@ -1,30 +1,25 @@
 //! The operations of the key-value API: get, put, delete and ordered scan.
 //!
-//! A bucket's [`KvMode`] is fixed at creation. This module implements buckets with siblings, and
-//! [`registers`](super::registers) implements buckets with one value per key.
+//! A bucket's [`KvMode`] is fixed at creation. [`siblings`](super::siblings) implements buckets with
+//! siblings, and [`registers`](super::registers) implements buckets with one value per key.
 
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
-use crate::catalog::encryption_error::EncryptionError;
 use crate::catalog::error::CatalogError;
-use crate::catalog::pagination::scan_nonempty_page;
-use crate::catalog::row_keys::kv_row;
-use crate::catalog::service::{ReplicationParams, read_row};
 use crate::causality::{CausalContext, Dot, Stamp};
-use crate::codec::{Crc32c, decode_format, encode_format};
+use crate::codec::Crc32c;
+use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
 use crate::registry::settings::KvMode;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{
-    Level, NewWrite, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel,
-    TableId,
-};
+use crate::replication::{Level, ServiceLevel};
 use crate::store::next_prefix;
 use crate::types::{ByteCount, Key};
 
-use super::handle::KvStore;
-use super::kv_row::{KvRow, KvSibling};
-use super::register_row::RegisterRow;
+use super::handle::{KeyInBucket, KvStore};
+use super::listing::{KvListed, KvListing};
+use super::state::{KeyRecord, KvState};
+use super::write::{KvChange, KvWrite};
 
 /// The maximum size of a value.
 pub const KV_VALUE_MAX: ByteCount = ByteCount::kib(256);
@@ -74,38 +69,6 @@ pub struct KvRead {
     pub served: ServiceLevel,
 }
 
-/// The result of reading a key whose values may be permanently undecryptable.
-#[derive(Clone, Debug)]
-pub(crate) struct PartialRead {
-    /// The readable values. The context also covers the undecryptable values.
-    pub(crate) read: KvRead,
-    /// The reason why at least one value is missing from `read`.
-    pub(crate) undecryptable: Option<EncryptionError>,
-}
-
-impl PartialRead {
-    pub(super) const fn empty(context: Option<CausalContext>, served: ServiceLevel) -> Self {
-        let read = KvRead { values: Vec::new(), deletions: 0, context, served };
-        Self { read, undecryptable: None }
-    }
-
-    /// Adds the result of decrypting a value. A transient failure fails the entire read.
-    pub(super) fn add_value(
-        &mut self,
-        (dot, stamp): (Dot, Stamp),
-        decrypted: Result<(Crc32c, Bytes), CatalogError>,
-    ) -> Result<(), CatalogError> {
-        match decrypted {
-            Ok((crc, value)) => self.read.values.push(KvValueRead { dot, stamp, crc, value }),
-            Err(CatalogError::Encryption(error)) if !error.is_transient() => {
-                self.undecryptable = Some(error);
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(())
-    }
-}
-
 /// The result of an acknowledged write.
 #[derive(Clone, Debug)]
 pub struct KvWriteReceipt {
@@ -116,6 +79,19 @@ pub struct KvWriteReceipt {
     pub context: Option<CausalContext>,
     /// The consistency level that the write achieved.
     pub served: ServiceLevel,
+}
+
+impl KvWriteReceipt {
+    /// Returns the receipt for a write that left `own_items` items of its own in `state`.
+    pub(crate) fn of(state: &KvState, own_items: usize) -> Self {
+        // If all other siblings are tombstones, the writer has nothing to read before its next write.
+        let has_seen_all = state.items.len() <= own_items && state.undecryptable.is_none();
+        Self {
+            siblings: state.items.len() + state.deletions,
+            context: state.context.clone().filter(|_| has_seen_all),
+            served: state.served,
+        }
+    }
 }
 
 /// A request for one page of keys.
@@ -192,35 +168,42 @@ impl<'a> KvStore<'a> {
         key: &Key,
         level: Level,
     ) -> Result<KvRead, CatalogError> {
-        let PartialRead { read, undecryptable } = self.get_partial(bucket, key, level).await?;
+        let KvState { items, deletions, context, undecryptable, served, .. } =
+            self.read(bucket, key, level).await?;
+        let values = items.into_iter().map(|item| item.read).collect();
+        let read = KvRead { values, deletions, context, served };
         undecryptable.map_or(Ok(read), |error| Err(error.into()))
     }
 
-    /// Reads a key like [`Self::get`], but returns the readable values and the context even if some
-    /// values are undecryptable, so that a client can recover the key.
-    pub(crate) async fn get_partial(
+    /// Reads a key like [`Self::get`], but also returns types, expiry times and the entity tag. The
+    /// result has the readable values and the context even if some values are undecryptable, so that
+    /// a client can recover the key.
+    ///
+    /// # Errors
+    /// Returns [`CatalogError::Unavailable`] if too few replicas respond, or if the key has expired
+    /// and its tombstone cannot be written.
+    pub async fn read(
         self,
         bucket: &BucketRecord,
         key: &Key,
         level: Level,
-    ) -> Result<PartialRead, CatalogError> {
-        if bucket.settings.kv == KvMode::Strong {
-            return self.read_register(bucket, key).await;
+    ) -> Result<KvState, CatalogError> {
+        let (record, circumstances) = self.read_record((bucket, key), level).await?;
+        self.state_of((bucket, key), &record, circumstances)
+    }
+
+    /// Reads the record of a key, which is a tombstone if the key has expired at the returned time.
+    pub(super) async fn read_record(
+        self,
+        name: KeyInBucket<'_>,
+        level: Level,
+    ) -> Result<(KeyRecord, (UnixMillis, ServiceLevel)), CatalogError> {
+        if name.0.settings.kv == KvMode::Strong {
+            let (row, served, now) = self.read_register(name).await?;
+            return Ok((row.map_or(KeyRecord::Missing, KeyRecord::Register), (now, served)));
         }
-        let row = kv_row(bucket, key);
-        let replication = ReplicationParams { n: usize::from(bucket.n), level };
-        let read =
-            read_row::<KvRow>(self.coordinator, &row, replication, ReadDetail::Record).await?;
-        let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
-        for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
-            match value {
-                Some(value) => {
-                    found.add_value((dot, stamp), self.decrypt_value(bucket, key, &value))?;
-                }
-                None => found.read.deletions += 1,
-            }
-        }
-        Ok(found)
+        let (row, served, now) = self.read_siblings(name, level).await?;
+        Ok((row.map_or(KeyRecord::Missing, KeyRecord::Siblings), (now, served)))
     }
 
     /// Writes a value that supersedes the state described by `base`.
@@ -238,15 +221,8 @@ impl<'a> KvStore<'a> {
         (level, base): (Level, KvBase),
         value: Bytes,
     ) -> Result<KvWriteReceipt, CatalogError> {
-        let context = match base {
-            base if bucket.settings.kv == KvMode::Strong => {
-                return self.write_register(bucket, key, base, Some(value)).await;
-            }
-            KvBase::Anything => CausalContext::default(),
-            KvBase::Seen(context) => context,
-            KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
-        };
-        self.write_sibling(bucket, key, (level, context), Some(value)).await
+        let write = KvWrite::new(KvChange::Put { value, content_type: None }, level);
+        Ok(KvWriteReceipt::of(&self.write(bucket, key, KvWrite { base, ..write }).await?, 1))
     }
 
     /// Deletes the state described by `base`. For [`KvBase::Anything`], it deletes the values that
@@ -260,63 +236,8 @@ impl<'a> KvStore<'a> {
         key: &Key,
         (level, base): (Level, KvBase),
     ) -> Result<KvWriteReceipt, CatalogError> {
-        let context = match base {
-            base if bucket.settings.kv == KvMode::Strong => {
-                return self.write_register(bucket, key, base, None).await;
-            }
-            KvBase::Seen(context) => context,
-            KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
-            KvBase::Anything => {
-                let replication = ReplicationParams { n: usize::from(bucket.n), level };
-                let found = read_row::<KvRow>(
-                    self.coordinator,
-                    &kv_row(bucket, key),
-                    replication,
-                    ReadDetail::Record,
-                )
-                .await?;
-                match found.row {
-                    Some(row) if row.values().next().is_some() => row.context(),
-                    // There is nothing to delete.
-                    row => {
-                        let siblings = row.as_ref().map_or(0, |row| row.siblings.len());
-                        let context = row.as_ref().map(KvRow::context);
-                        return Ok(KvWriteReceipt { siblings, context, served: found.served });
-                    }
-                }
-            }
-        };
-        self.write_sibling(bucket, key, (level, context), None).await
-    }
-
-    async fn write_sibling(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        (level, context): (Level, CausalContext),
-        value: Option<Bytes>,
-    ) -> Result<KvWriteReceipt, CatalogError> {
-        let row: RowKey = kv_row(bucket, key);
-        let value = match value {
-            Some(value) => Some(self.encrypt_value(bucket, key, value).await?),
-            None => None,
-        };
-        let record = KvRow::from_request((bucket.id, bucket.epoch), context, value);
-        let write = NewWrite {
-            record: encode_format(&record)?.into(),
-            inline: Bytes::new(),
-            n: usize::from(bucket.n),
-            level,
-            begun: self.coordinator.site().now(),
-        };
-        let receipt = self.coordinator.write(&row, write).await?;
-        let stored = decode_format::<KvRow>(&receipt.record)?;
-        let siblings = stored.siblings.len();
-        // If all other siblings are tombstones, the writer has nothing to read before its next
-        // write.
-        let is_only_value = stored.values().all(|(value, _)| value.dot == stored.version.dot);
-        let context = is_only_value.then(|| stored.context());
-        Ok(KvWriteReceipt { siblings, context, served: receipt.served })
+        let write = KvWrite { base, ..KvWrite::new(KvChange::Delete, level) };
+        Ok(KvWriteReceipt::of(&self.write(bucket, key, write).await?, 0))
     }
 
     /// Scans one page of keys in byte order. Consecutive pages do not form a snapshot.
@@ -329,25 +250,15 @@ impl<'a> KvStore<'a> {
         level: Level,
         scan: &KvScan,
     ) -> Result<KvPage, CatalogError> {
-        let (table, level) = match bucket.settings.kv {
-            KvMode::Siblings => (TableId::Kv, level),
-            KvMode::Strong => (TableId::Registers, Level::Strong),
+        let listing = KvListing { scan: scan.clone(), ..KvListing::default() };
+        let page = self.list(bucket, level, listing).await?;
+        let entry = |listed| match listed {
+            KvListed::Prefix(prefix) => KvEntry::Prefix(prefix),
+            KvListed::Key(key, it, _) => {
+                KvEntry::Key { key, siblings: it.items, bytes: it.bytes, stamp: it.stamp }
+            }
         };
-        let query = ScanQuery {
-            table,
-            slices: shards(bucket),
-            prefix: scan.prefix.clone(),
-            delimiter: scan.delimiter.clone(),
-            from: scan.from.clone().max(scan.prefix.clone()),
-            max: scan.max,
-            n: usize::from(bucket.n),
-            level,
-            shown: ScanVisibility::Ordinary,
-        };
-        let page = scan_nonempty_page(self.coordinator, query)
-            .await
-            .map_err(CatalogError::without_condition)?;
-        let entries = page.entries.iter().map(|row| entry(table, row)).collect::<Result<_, _>>()?;
+        let entries = page.entries.into_iter().map(entry).collect();
         Ok(KvPage { entries, next: page.next, served: page.served })
     }
 
@@ -357,29 +268,8 @@ impl<'a> KvStore<'a> {
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if no permit is available.
     pub fn reserve_body(self) -> Result<KvBodyPermit<'a>, CatalogError> {
-        Ok(KvBodyPermit { _permit: self.bodies.try_acquire()? })
+        Ok(KvBodyPermit { _permit: self.catalog.bodies.try_acquire()? })
     }
-}
-
-fn entry(table: TableId, entry: &ScanEntry) -> Result<KvEntry, CatalogError> {
-    let (sort, record) = match entry {
-        ScanEntry::Prefix(prefix) => return Ok(KvEntry::Prefix(prefix.clone())),
-        ScanEntry::Row { sort, record } => (sort, record),
-    };
-    let key = Key::new(sort.clone())
-        .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
-    if table == TableId::Registers {
-        let row = decode_format::<RegisterRow>(record)?;
-        let bytes = row.value.as_ref().map_or(0, |value| u64::from(value.plaintext_length()));
-        return Ok(KvEntry::Key { key, siblings: 1, bytes, stamp: row.stamp() });
-    }
-    let row = decode_format::<KvRow>(record)?;
-    Ok(KvEntry::Key {
-        key,
-        siblings: row.values().count(),
-        bytes: row.values().map(|(_, value)| u64::from(value.plaintext_length())).sum(),
-        stamp: row.version.stamp,
-    })
 }
 
 #[cfg(test)]

@@ -11,18 +11,21 @@
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
 use prometheus::IntCounter;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::{CausalContext, Dot, HybridTime, Siblings, Stamp};
-use crate::cipher::WRAPPING_BYTES;
-use crate::codec::{Crc32c, Field, Format, decode_message};
+use crate::codec::{Field, Format, decode_message};
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{metrics, probe};
+use crate::env::{UnixMillis, metrics, probe};
 use crate::replication::{Record, TableId, Version};
 use crate::types::BucketId;
+
+use super::data_types::KV_SET_MEMBERS_MAX;
+use super::sibling_update::{SiblingUpdate, is_set_marker};
+use super::state::LiveValue;
+use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue};
 
 static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -61,76 +64,9 @@ pub(crate) const SIBLINGS_MAX: usize = 16;
 /// The maximum total size of a key's values, in bytes. It is enforced like [`SIBLINGS_MAX`].
 pub(crate) const SIBLING_BYTES_MAX: usize = 1 << 20;
 
-/// A value with its checksum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "StoredValue", into = "StoredValue")]
-pub(crate) struct KvValue {
-    /// The checksum of the stored bytes, computed by the gateway.
-    pub(crate) crc: Crc32c,
-    /// The stored length, in bytes.
-    pub(crate) length: u32,
-    /// The stored bytes, which listings omit.
-    pub(crate) bytes: Option<Bytes>,
-    /// The generation of the cluster key that encrypts the value, or `None` for plaintext.
-    pub(crate) generation: Option<u32>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct StoredValue {
-    #[serde(rename = "c")]
-    crc: Crc32c,
-    #[serde(rename = "n")]
-    length: u32,
-    #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    bytes: Option<Bytes>,
-    #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
-    generation: Option<u32>,
-}
-
-/// A value whose bytes do not match its checksum or length.
-#[derive(Debug, thiserror::Error)]
-#[error("the stored value does not match its checksum")]
-struct CorruptValue;
-
-impl TryFrom<StoredValue> for KvValue {
-    type Error = CorruptValue;
-
-    fn try_from(stored: StoredValue) -> Result<Self, CorruptValue> {
-        let StoredValue { crc, length, bytes, generation } = stored;
-        let intact = bytes
-            .as_ref()
-            .is_none_or(|bytes| u32::try_from(bytes.len()) == Ok(length) && crc.matches(bytes));
-        if intact { Ok(Self { crc, length, bytes, generation }) } else { Err(CorruptValue) }
-    }
-}
-
-impl From<KvValue> for StoredValue {
-    fn from(value: KvValue) -> Self {
-        let KvValue { crc, length, bytes, generation } = value;
-        Self { crc, length, bytes, generation }
-    }
-}
-
-impl KvValue {
-    /// Creates a plaintext value.
-    pub(crate) fn new(bytes: Bytes) -> Self {
-        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        Self { crc: Crc32c::of(&bytes), length, bytes: Some(bytes), generation: None }
-    }
-
-    /// Creates a value that is encrypted under `generation` of the cluster key.
-    pub(crate) fn encrypted(bytes: Bytes, generation: u32) -> Self {
-        Self { generation: Some(generation), ..Self::new(bytes) }
-    }
-
-    /// Returns the plaintext length, in bytes.
-    pub(crate) fn plaintext_length(&self) -> u32 {
-        match self.generation {
-            Some(_) => self.length.saturating_sub(WRAPPING_BYTES),
-            None => self.length,
-        }
-    }
-}
+/// The maximum number of siblings of the counters and sets under one key. The gateway enforces the
+/// lower limits that clients see, so only concurrent updates and retired actors can reach this one.
+const TYPED_SIBLINGS_MAX: usize = 4 * KV_SET_MEMBERS_MAX;
 
 /// One sibling: a write with its value, or with `None` for a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -156,16 +92,19 @@ pub(crate) struct KvRow {
     /// The siblings, ordered by dot.
     #[serde(rename = "b")]
     pub(crate) siblings: Vec<KvSibling>,
+    /// The gateway's read, if this is the request for an update that is based on one.
+    #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) update: Option<Box<SiblingUpdate>>,
 }
 
 impl Format for KvRow {
     const NAME: &'static str = "key-value row";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 2;
+    const NEWEST: u16 = ATTRIBUTES_FORMAT;
 
     fn number(&self) -> u16 {
-        let is_encrypted = self.values().any(|(_, value)| value.generation.is_some());
-        if is_encrypted { Self::NEWEST } else { Self::NUMBER }
+        let formats = self.values().map(|(_, value)| value.format());
+        formats.chain(self.update.as_ref().map(|_| ATTRIBUTES_FORMAT)).max().unwrap_or(Self::NUMBER)
     }
 }
 
@@ -181,7 +120,7 @@ impl KvRow {
         version.seen = context.seen;
         version.stamp.time = context.time;
         let sibling = KvSibling { dot: version.dot, stamp: version.stamp, value };
-        Self { version, bucket, bucket_epoch, siblings: vec![sibling] }
+        Self { version, bucket, bucket_epoch, siblings: vec![sibling], update: None }
     }
 
     /// Returns the causal context for a client that reads this row.
@@ -194,8 +133,61 @@ impl KvRow {
         self.siblings.iter().filter_map(|sibling| Some((sibling, sibling.value.as_ref()?)))
     }
 
-    fn value_bytes(&self) -> usize {
-        self.values().map(|(_, value)| value.plaintext_length() as usize).sum()
+    pub(super) fn has_sibling(&self, dot: Dot) -> bool {
+        self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).is_ok()
+    }
+
+    /// Returns the expiry time of the key's counter or set, which its latest update determines.
+    pub(super) fn expiry_of_type(&self, kind: KvType) -> Option<UnixMillis> {
+        let values = self.values().filter(|(_, it)| kind != KvType::Bytes && it.kind() == kind);
+        values.max_by_key(|(sibling, _)| (sibling.stamp, sibling.dot))?.1.expires()
+    }
+
+    /// Returns the values that have not expired at `now`, ordered by dot.
+    pub(super) fn live(&self, now: UnixMillis) -> impl Iterator<Item = LiveValue<'_>> {
+        let [counter, set] = [KvType::Counter, KvType::Set].map(|kind| self.expiry_of_type(kind));
+        self.values().filter_map(move |(sibling, value)| {
+            let expires = match value.kind() {
+                KvType::Bytes => value.expires(),
+                KvType::Counter => counter,
+                KvType::Set => set,
+            };
+            let live = LiveValue { dot: sibling.dot, stamp: sibling.stamp, value, expires };
+            expires.is_none_or(|expires| now < expires).then_some(live)
+        })
+    }
+
+    /// Removes the values that have expired at `now`. The version vector still covers them.
+    pub(super) fn remove_expired(&mut self, now: UnixMillis) {
+        let live: Vec<Dot> = self.live(now).map(|live| live.dot).collect();
+        self.siblings.retain(|it| it.value.is_none() || live.binary_search(&it.dot).is_ok());
+    }
+
+    /// Returns the number and the total size of the siblings that belong to a counter or a set.
+    fn typed_size(&self) -> (usize, usize) {
+        let typed = self.values().filter(|(_, value)| value.kind() != KvType::Bytes);
+        typed.fold((0, 0), |(count, bytes), (_, it)| (count + 1, bytes + it.length as usize))
+    }
+
+    /// Returns the number and the total size of the other siblings, including tombstones.
+    fn opaque_size(&self) -> (usize, usize) {
+        let opaque = self.values().filter(|(_, value)| value.kind() == KvType::Bytes);
+        let bytes = opaque.map(|(_, value)| value.plaintext_length() as usize).sum();
+        (self.siblings.len() - self.typed_size().0, bytes)
+    }
+
+    /// Returns the reason to reject an update of a counter or a set. An update that adds no sibling
+    /// is always accepted.
+    fn typed_refusal(&self, current: Option<&Self>) -> Option<String> {
+        let (count, bytes) = self.typed_size();
+        let is_too_large = count > TYPED_SIBLINGS_MAX || bytes > 2 * SIBLING_BYTES_MAX;
+        (is_too_large && count > current.map_or(0, |it| it.typed_size().0) && self.brings_bytes())
+            .then(|| {
+                format!(
+                    "the counter or set consists of {count} stored updates with {bytes} bytes, \
+                     which is too many; remove members, or delete the key and create it again"
+                )
+            })
     }
 
     /// For each sibling in both rows, adopts the value from `other` if it uses a later key
@@ -210,7 +202,7 @@ impl KvRow {
         }
     }
 
-    fn sibling_set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
+    pub(super) fn sibling_set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
         let values = self
             .siblings
             .iter()
@@ -220,7 +212,11 @@ impl KvRow {
 
     /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining
     /// fields of `version`.
-    fn with_set(self, sibling_set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
+    pub(super) fn with_set(
+        self,
+        sibling_set: Siblings<(Stamp, Option<KvValue>)>,
+        version: Version,
+    ) -> Self {
         let (values, seen) = sibling_set.into_parts();
         let siblings = values
             .into_iter()
@@ -260,10 +256,11 @@ impl Record for KvRow {
     }
 
     fn minted(
-        self,
+        mut self,
         current: Option<&Self>,
         assign_version: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
+        let update = self.update.take();
         let context = &self.version;
         // The new timestamp must exceed the client's context, even if this replica has not seen
         // those writes. The vector passed to `assign_version` is the replica's own, because it
@@ -272,22 +269,38 @@ impl Record for KvRow {
         base.stamp.time = base.stamp.time.max(context.stamp.time);
         let unseen = current.is_none() && context.stamp.time == HybridTime::default();
         let version = assign_version((!unseen).then_some(&base));
+        let bucket_epoch = current.map_or(0, |current| current.bucket_epoch).max(self.bucket_epoch);
+        if let Some(update) = update {
+            return Self { bucket_epoch, ..update.apply(self, current, version) };
+        }
         let mut sibling_set = current.map(Self::sibling_set).unwrap_or_default();
         for sibling in &self.siblings {
             sibling_set.write(&context.seen, version.dot, (version.stamp, sibling.value.clone()));
         }
-        let bucket_epoch = current.map_or(0, |current| current.bucket_epoch).max(self.bucket_epoch);
-        Self { bucket_epoch, ..self.with_set(sibling_set, version) }
+        // The new value replaces its copies. Its dot is new, so no earlier context can remove it.
+        let (dot, new) = (version.dot, self.siblings.pop().and_then(|sibling| sibling.value));
+        let mut row = Self { bucket_epoch, ..self.with_set(sibling_set, version) };
+        row.siblings.retain(|sibling| match (&new, &sibling.value) {
+            (Some(new), Some(old)) if sibling.dot != dot => {
+                !(new.is_identical(old) && new.outlives(old))
+            }
+            _ => true,
+        });
+        row
     }
 
     fn refusal(&self, current: Option<&Self>) -> Option<String> {
-        let count = self.siblings.len();
-        if count <= SIBLINGS_MAX && self.value_bytes() <= SIBLING_BYTES_MAX {
+        let own = self.values().find(|(sibling, _)| sibling.dot == self.version.dot);
+        if own.is_some_and(|(_, value)| value.kind() != KvType::Bytes) {
+            return self.typed_refusal(current);
+        }
+        let (count, bytes) = self.opaque_size();
+        if count <= SIBLINGS_MAX && bytes <= SIBLING_BYTES_MAX {
             SIBLINGS_CREATED.inc_by(u64::from(count > 1));
             return None;
         }
         REJECTED_WRITES.inc();
-        let stored = current.map_or((0, 0), |stored| (stored.siblings.len(), stored.value_bytes()));
+        let stored = current.map_or((0, 0), Self::opaque_size);
         Some(format!(
             "too many concurrent values (count: {}, total bytes: {}); a key may have at most \
              {SIBLINGS_MAX} values and {SIBLING_BYTES_MAX} bytes. Read the key and write with \
@@ -303,7 +316,11 @@ impl Record for KvRow {
     /// Returns whether the latest write itself adds data. The siblings of a deletion were already
     /// stored.
     fn brings_bytes(&self) -> bool {
-        self.values().any(|(sibling, _)| sibling.dot == self.version.dot)
+        self.values().any(|(sibling, value)| match value.kind() {
+            // An update of a set has several dots, and its last sibling is the marker.
+            KvType::Set => sibling.stamp == self.version.stamp && !is_set_marker(value),
+            KvType::Bytes | KvType::Counter => sibling.dot == self.version.dot,
+        })
     }
 
     fn bucket_epoch(&self) -> Option<u64> {
@@ -316,9 +333,7 @@ impl Record for KvRow {
     }
 
     fn above(mut self, stored: Option<&Self>, watermark: HybridTime) -> Self {
-        let holds = |dot: Dot| {
-            stored.is_some_and(|stored| stored.siblings.iter().any(|sibling| sibling.dot == dot))
-        };
+        let holds = |dot: Dot| stored.is_some_and(|stored| stored.has_sibling(dot));
         // Keep the version vector. It covers the omitted siblings, so replicas that merge this row
         // drop them too.
         self.siblings.retain(|sibling| sibling.stamp.time > watermark || holds(sibling.dot));
@@ -607,10 +622,10 @@ mod tests {
 
     #[test]
     fn large_siblings_are_bounded_together() {
-        let quarter = "x".repeat(SIBLING_BYTES_MAX / 4);
-        let mut row = put(None, 1, CausalContext::default(), &quarter);
-        for _ in 0..3 {
-            row = put(Some(&row), 1, CausalContext::default(), &quarter);
+        let quarter = |letter: &str| letter.repeat(SIBLING_BYTES_MAX / 4);
+        let mut row = put(None, 1, CausalContext::default(), &quarter("a"));
+        for letter in ["b", "c", "d"] {
+            row = put(Some(&row), 1, CausalContext::default(), &quarter(letter));
         }
 
         assert_eq!(row.refusal(None), None);

@@ -1,19 +1,39 @@
 //! The key-value store. Depending on its bucket, a key holds either concurrent values (siblings) or
 //! a single value that is updated with Paxos (a register).
 
+mod data_types;
 mod encryption;
+mod expiry;
 mod handle;
 mod kv;
 mod kv_row;
+mod listing;
+mod page_start;
 mod register_row;
 mod registers;
+mod sibling_update;
+mod siblings;
+mod state;
+mod value;
+mod write;
 
+#[cfg(test)]
+mod data_type_tests;
+
+pub use data_types::{KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX};
 pub use handle::KvStore;
 pub use kv::{
     KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvValueRead,
     KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
+pub use state::{KvData, KvItem, KvState, KvTag};
+pub use value::KvType;
+pub use write::{KvChange, KvConditions, KvTags, KvWrite, KvWriteError};
 
-pub(crate) use kv::PartialRead;
-pub(super) use kv_row::{KvRow, KvValue};
+pub(super) use expiry::index_expiry;
+pub(super) use kv_row::KvRow;
+pub(crate) use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
+pub(super) use page_start::LastKeysQuery;
 pub(super) use register_row::RegisterRow;
+pub(super) use state::usage_of_row;
+pub(super) use value::KvValue;

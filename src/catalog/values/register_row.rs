@@ -4,10 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::causality::{Actor, CausalContext, Dot, Stamp, VersionVector};
 use crate::codec::Format;
+use crate::env::UnixMillis;
 use crate::replication::{Record, TableId, Version};
 use crate::types::BucketId;
 
-use super::kv_row::KvValue;
+use super::state::LiveValue;
+use super::value::{ATTRIBUTES_FORMAT, KvValue};
 
 /// A register's value or tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,11 +28,10 @@ pub(crate) struct RegisterRow {
 impl Format for RegisterRow {
     const NAME: &'static str = "register";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = 2;
+    const NEWEST: u16 = ATTRIBUTES_FORMAT;
 
     fn number(&self) -> u16 {
-        let is_encrypted = self.value.as_ref().is_some_and(|value| value.generation.is_some());
-        if is_encrypted { Self::NEWEST } else { Self::NUMBER }
+        self.value.as_ref().map_or(Self::NUMBER, KvValue::format)
     }
 }
 
@@ -55,6 +56,12 @@ impl RegisterRow {
     pub(crate) fn stamp(&self) -> Stamp {
         let origin = self.version.origin();
         Stamp { time: origin.time, node: origin.node }
+    }
+
+    /// Returns the value, unless it is deleted or has expired at `now`.
+    pub(super) fn live(&self, now: UnixMillis) -> Option<LiveValue<'_>> {
+        let value = self.value.as_ref().filter(|value| !value.is_expired(now))?;
+        Some(LiveValue { dot: self.dot(), stamp: self.stamp(), value, expires: value.expires() })
     }
 
     /// Returns a causal context that covers only the write that stored the value, or `None` for a
@@ -106,7 +113,7 @@ impl Record for RegisterRow {
 #[cfg(test)]
 mod tests {
     use super::RegisterRow;
-    use crate::catalog::values::kv_row::KvValue;
+    use crate::catalog::values::KvValue;
     use crate::causality::HybridTime;
     use crate::consensus::{Ballot, Lineage};
     use crate::replication::{Record, Version};

@@ -4,36 +4,121 @@
 //! 1. A write's precondition is evaluated in the Paxos round that commits it. Of two writers that
 //!    read the same value, only one replaces it.
 //! 2. A key's causal context identifies the write that stored its value, no matter how often later
-//!    rounds rewrite that value.
+//!    rounds rewrite that value. The empty context identifies the absence of the key.
+//! 3. No response reveals that a value has expired until a round has replaced that value. Expiry is
+//!    therefore a linearizable deletion, whatever the clocks of the nodes show.
 
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::row_keys::register_row;
-use crate::causality::CausalContext;
+use crate::catalog::service::Catalog;
 use crate::codec::{decode_format, encode_format};
-use crate::env::probe;
-use crate::registry::BucketRecord;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{UnixMillis, probe};
+use crate::registry::{BucketRecord, NamedKey};
 use crate::replication::{
-    ChangeOutcome, Level, NewRow, OperationKind, PaxosOperation, PaxosReceipt, ReadDetail,
-    ReplicationError, Resolution, RowToChange, era_of,
+    ChangeOutcome, Level, NewRow, OperationKind, Outcome, PaxosOperation, PaxosReceipt, ReadDetail,
+    ReplicationError, Resolution, RowToChange, ServiceLevel, era_of,
 };
 use crate::types::Key;
 
-use super::handle::KvStore;
-use super::kv::{KvBase, KvWriteReceipt, PartialRead};
-use super::kv_row::KvValue;
+use super::data_types::{
+    check_members, decode_amount, decode_members, encode_amount, encode_members, incremented,
+};
+use super::expiry::EXPIRED_KEYS;
+use super::handle::{KeyInBucket, KvStore};
+use super::kv::KvBase;
 use super::register_row::RegisterRow;
+use super::state::{KeyRecord, KvState, tag_of};
+use super::value::{Attributes, KvType, KvValue};
+use super::write::{KvChange, KvConditions, KvWrite, KvWriteError, check_type};
 
-/// Checks that the current value matches the write's precondition.
-fn check_precondition(base: &KvBase, current: Option<&RegisterRow>) -> Result<(), CatalogError> {
-    let seen = current.and_then(RegisterRow::context);
-    match base {
-        KvBase::Anything => Ok(()),
-        KvBase::Nothing if seen.is_none() => Ok(()),
-        KvBase::Seen(context) if seen.as_ref() == Some(context) => Ok(()),
-        KvBase::Nothing | KvBase::Seen(_) => Err(CatalogError::ConditionFailed),
+/// A register's record with the consistency level that its read or write achieved.
+type ServedRow = (Option<RegisterRow>, ServiceLevel);
+
+/// The result of a round that evaluates the current value.
+enum RoundResult<E> {
+    Written(ServedRow),
+    /// The change was rejected for this reason, given this decided record.
+    Refused(E, Option<RegisterRow>),
+}
+
+/// The source of the value that a write stores.
+#[derive(Clone)]
+enum NewValue {
+    /// A value or deletion that does not depend on the current value.
+    Fixed(Option<KvValue>),
+    Computed(Box<TypedUpdate>),
+}
+
+/// The data that a round needs to compute the next value of a counter or a set.
+#[derive(Clone)]
+struct TypedUpdate {
+    catalog: Catalog,
+    bucket: BucketRecord,
+    key: Key,
+    encryption_key: Option<NamedKey>,
+    attributes: Attributes,
+}
+
+impl TypedUpdate {
+    fn apply(&self, change: &KvChange, current: Option<&KvValue>) -> Result<KvValue, KvWriteError> {
+        let store = self.catalog.kv();
+        let decrypt = |value| store.decrypt_value(&self.bucket, &self.key, value).map(|it| it.1);
+        let plaintext = current.map(decrypt).transpose()?;
+        let bytes = match change {
+            KvChange::Increment(amount) => {
+                let value = plaintext.as_deref().map_or(Ok(0), decode_amount)?;
+                encode_amount(incremented(value, *amount)?)
+            }
+            KvChange::Members { add, remove } => {
+                let members = plaintext.as_deref().map(decode_members).transpose()?;
+                let mut members = members.unwrap_or_default();
+                members.retain(|member| !remove.contains(member));
+                members.extend(add.iter().cloned());
+                check_members(members.iter().map(String::as_str), add)?;
+                encode_members(&members)?
+            }
+            KvChange::Put { value, .. } => value.clone(),
+            KvChange::Delete => Bytes::new(),
+        };
+        let expires = self.attributes.expires.or(current.and_then(KvValue::expires));
+        let name = (&self.bucket, &self.key);
+        let value = store.encrypt_value(name, self.encryption_key.as_ref(), bytes)?;
+        Ok(value.with(Attributes { expires, ..self.attributes.clone() }))
     }
+}
+
+/// Returns the value that `write` stores, given the current record at `now`.
+fn evaluate(
+    (write, new): (&KvWrite, &NewValue),
+    current: Option<&RegisterRow>,
+    now: UnixMillis,
+) -> Result<Option<KvValue>, KvWriteError> {
+    let live = current.and_then(|row| row.live(now));
+    let matches_base = match &write.base {
+        KvBase::Anything => true,
+        KvBase::Nothing => live.is_none(),
+        KvBase::Seen(context) => {
+            *context == live.and(current).and_then(RegisterRow::context).unwrap_or_default()
+        }
+    };
+    if !matches_base || !write.conditions.hold_for(tag_of(live.as_slice())) {
+        return Err(CatalogError::ConditionFailed.into());
+    }
+    match new {
+        NewValue::Fixed(value) => Ok(value.clone()),
+        NewValue::Computed(update) => {
+            check_type(live.as_slice(), update.attributes.kind)?;
+            update.apply(&write.change, live.map(|live| live.value)).map(Some)
+        }
+    }
+}
+
+fn has_expired(row: Option<&RegisterRow>, now: UnixMillis) -> bool {
+    row.and_then(|row| row.value.as_ref()).is_some_and(|value| value.is_expired(now))
+        && !is_planted(Mutation::ExpiryNotRecorded)
 }
 
 /// Maps a lost race to `SlowDown`. The precondition was never evaluated, so the client can simply
@@ -46,88 +131,173 @@ fn slow_down_if_preempted(error: ReplicationError) -> CatalogError {
 }
 
 impl KvStore<'_> {
+    /// Reads a register, and deletes it first if its value has expired. Also returns the time at
+    /// which that was checked.
     pub(super) async fn read_register(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-    ) -> Result<PartialRead, CatalogError> {
-        let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
+        self,
+        name: KeyInBucket<'_>,
+    ) -> Result<(Option<RegisterRow>, ServiceLevel, UnixMillis), CatalogError> {
+        let (row, n) = (register_row(name.0, name.1), usize::from(name.0.n));
         let receipt = self.coordinator.read(&row, n, Level::Strong, ReadDetail::Record).await;
         let receipt = receipt.map_err(slow_down_if_preempted)?;
-        let current = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
-        let context: Option<CausalContext> = current.as_ref().and_then(RegisterRow::context);
-        let mut read = PartialRead::empty(context, receipt.served);
-        if let Some(row) = &current
-            && let Some(value) = &row.value
-        {
-            read.add_value((row.dot(), row.stamp()), self.decrypt_value(bucket, key, value))?;
-        }
-        Ok(read)
-    }
-
-    /// Replaces the register's value, or deletes it if `value` is `None`, provided that it matches
-    /// `base`. Retries once if the bucket changed concurrently.
-    pub(super) async fn write_register(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        base: KvBase,
-        value: Option<Bytes>,
-    ) -> Result<KvWriteReceipt, CatalogError> {
-        let value = match value {
-            Some(value) => Some(self.encrypt_value(bucket, key, value).await?),
-            None => None,
-        };
-        match self.commit_register(bucket, key, base.clone(), value.clone()).await {
-            Err(CatalogError::BucketChanging) => {
-                probe::sometimes("a register write finds that the bucket changed");
-                let fresh = self.registry.refresh_bucket(bucket).await?;
-                self.commit_register(&fresh, key, base, value).await
-            }
-            written => written,
-        }
-    }
-
-    async fn commit_register(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        base: KvBase,
-        value: Option<KvValue>,
-    ) -> Result<KvWriteReceipt, CatalogError> {
-        let bucket_version = (bucket.id, bucket.epoch);
-        let (new, empty) = (
-            RegisterRow::from_request(bucket_version, value),
-            RegisterRow::from_request(bucket_version, None),
-        );
-        let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
-        let (era, started_at) = (era_of(bucket.epoch), self.coordinator.site().now());
-        let (record, served) = if base == KvBase::Anything {
-            let kind = OperationKind::Write(encode_format(&new)?.into(), Bytes::new());
-            let tombstone = encode_format(&empty)?.into();
-            let operation = PaxosOperation { n, era, begun: started_at, wanted: kind, tombstone };
-            let resolved = self.coordinator.resolve(&row, operation).await;
-            match resolved.map_err(slow_down_if_preempted)? {
-                PaxosReceipt { resolution: Resolution::Written(record), served } => {
-                    (record, served)
-                }
-                PaxosReceipt { .. } => return Err(ReplicationError::Contested.into()),
-            }
-        } else {
-            let tombstone = empty;
-            let subject =
-                RowToChange { row: &row, n, era, begun: started_at, tombstone, keeps_base: false };
-            let update = move |current: Option<&RegisterRow>, _: &Bytes| {
-                check_precondition(&base, current)?;
-                Ok(NewRow { record: new.clone(), inline: Bytes::new() })
+        let mut current =
+            receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
+        let now = self.now();
+        if has_expired(current.as_ref(), now) {
+            current = match Box::pin(self.delete_if_expired(name, now)).await? {
+                RoundResult::Written((row, _)) | RoundResult::Refused((), row) => row,
             };
-            let changed = self.coordinator.change_row(subject, update).await;
-            match changed.map_err(slow_down_if_preempted)? {
-                ChangeOutcome::Written { record, served } => (record, served),
-                ChangeOutcome::Refused { why, .. } => return Err(why),
+        }
+        Ok((current, receipt.served, now))
+    }
+
+    async fn delete_if_expired(
+        self,
+        name: KeyInBucket<'_>,
+        now: UnixMillis,
+    ) -> Result<RoundResult<()>, CatalogError> {
+        probe::sometimes("a request deletes an expired register");
+        let delete =
+            move |row: Option<&RegisterRow>| has_expired(row, now).then_some(None).ok_or(());
+        let result = self.change_register(name, delete).await?;
+        EXPIRED_KEYS.inc_by(matches!(result, RoundResult::Written(_)).into());
+        Ok(result)
+    }
+
+    /// Applies a write in one linearizable step.
+    pub(super) async fn write_register(
+        self,
+        name: KeyInBucket<'_>,
+        write: KvWrite,
+        attributes: Attributes,
+    ) -> Result<KvState, KvWriteError> {
+        let new = match (&write.change, attributes.kind) {
+            (KvChange::Put { value, .. }, _) => {
+                let key = self.encryption_key().await?;
+                let value = self.encrypt_value(name, key.as_ref(), value.clone())?;
+                NewValue::Fixed(Some(value.with(attributes)))
+            }
+            (_, KvType::Bytes) => NewValue::Fixed(None),
+            _ => {
+                let encryption_key = self.encryption_key().await?;
+                let (catalog, bucket, key) = (self.catalog.clone(), name.0.clone(), name.1.clone());
+                let update = TypedUpdate { catalog, bucket, key, encryption_key, attributes };
+                NewValue::Computed(Box::new(update))
             }
         };
-        let context = decode_format::<RegisterRow>(&record)?.context();
-        Ok(KvWriteReceipt { siblings: usize::from(context.is_some()), context, served })
+        let is_blind =
+            write.base == KvBase::Anything && write.conditions == KvConditions::default();
+        let (row, served) = match new {
+            NewValue::Fixed(value) if is_blind => self.overwrite_register(name, value).await?,
+            new => self.write_conditionally(name, write, new).await?,
+        };
+        let record = row.map_or(KeyRecord::Missing, KeyRecord::Register);
+        Ok(self.written_state(name, &record, served)?)
+    }
+
+    async fn write_conditionally(
+        self,
+        name: KeyInBucket<'_>,
+        write: KvWrite,
+        new: NewValue,
+    ) -> Result<ServedRow, KvWriteError> {
+        let now = self.now();
+        let update = move |row: Option<&RegisterRow>| evaluate((&write, &new), row, now);
+        let (why, standing) = match self.change_register(name, update).await? {
+            RoundResult::Written(written) => return Ok(written),
+            RoundResult::Refused(why, standing) => (why, standing),
+        };
+        if !has_expired(standing.as_ref(), now) {
+            return Err(why);
+        }
+        // The rejection reveals the expiry, so it must wait until that value is replaced.
+        match Box::pin(self.delete_if_expired(name, now)).await {
+            Ok(RoundResult::Written(_)) => Err(why),
+            Ok(RoundResult::Refused((), row))
+                if row.as_ref().is_none_or(|it| it.value.is_none()) =>
+            {
+                Err(why)
+            }
+            // A node with a slower clock may have renewed the value, so the key was never absent.
+            Ok(RoundResult::Refused((), _)) => {
+                Err(CatalogError::Overtaken.without_condition().into())
+            }
+            Err(CatalogError::Unavailable { reason, .. }) => {
+                Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Replaces the value without reading it. Retries once if the bucket changed concurrently.
+    async fn overwrite_register(
+        self,
+        (bucket, key): KeyInBucket<'_>,
+        value: Option<KvValue>,
+    ) -> Result<ServedRow, CatalogError> {
+        let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
+        let mut epoch = bucket.epoch;
+        let mut may_retry = true;
+        loop {
+            let encode =
+                |value| encode_format(&RegisterRow::from_request((bucket.id, epoch), value));
+            let wanted = OperationKind::Write(encode(value.clone())?.into(), Bytes::new());
+            let (era, begun) = (era_of(epoch), self.coordinator.site().now());
+            let operation =
+                PaxosOperation { n, era, begun, wanted, tombstone: encode(None)?.into() };
+            match self.coordinator.resolve(&row, operation).await {
+                Ok(PaxosReceipt { resolution: Resolution::Written(record), served }) => {
+                    return Ok((Some(decode_format(&record)?), served));
+                }
+                Ok(_) => return Err(ReplicationError::Contested.into()),
+                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {
+                    epoch = Box::pin(self.current_epoch(bucket)).await?;
+                }
+                Err(error) => return Err(slow_down_if_preempted(error)),
+            }
+        }
+    }
+
+    /// Replaces the value with the result of `update`. Retries once if the bucket changed
+    /// concurrently.
+    async fn change_register<E, F>(
+        self,
+        (bucket, key): KeyInBucket<'_>,
+        update: F,
+    ) -> Result<RoundResult<E>, CatalogError>
+    where
+        E: Send + 'static,
+        F: Fn(Option<&RegisterRow>) -> Result<Option<KvValue>, E> + Clone + Send + Sync + 'static,
+    {
+        let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
+        let mut epoch = bucket.epoch;
+        let mut may_retry = true;
+        loop {
+            let (version, update) = ((bucket.id, epoch), update.clone());
+            let (era, begun) = (era_of(epoch), self.coordinator.site().now());
+            let tombstone = RegisterRow::from_request(version, None);
+            let subject = RowToChange { row: &row, n, era, begun, tombstone, keeps_base: false };
+            let build = move |current: Option<&RegisterRow>, _: &Bytes| {
+                let record = RegisterRow::from_request(version, update(current)?);
+                Ok::<_, E>(NewRow { record, inline: Bytes::new() })
+            };
+            match self.coordinator.change_row(subject, build).await {
+                Ok(ChangeOutcome::Written { record, served }) => {
+                    return Ok(RoundResult::Written((Some(decode_format(&record)?), served)));
+                }
+                Ok(ChangeOutcome::Refused { why, standing }) => {
+                    let standing = standing.record.map(|it| decode_format(&it)).transpose()?;
+                    return Ok(RoundResult::Refused(why, standing));
+                }
+                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {}
+                Err(error) => return Err(slow_down_if_preempted(error)),
+            }
+            epoch = Box::pin(self.current_epoch(bucket)).await?;
+        }
+    }
+
+    async fn current_epoch(self, bucket: &BucketRecord) -> Result<u64, CatalogError> {
+        probe::sometimes("a register write finds that the bucket changed");
+        Ok(self.registry.refresh_bucket(bucket).await?.epoch)
     }
 }

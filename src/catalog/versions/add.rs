@@ -24,11 +24,11 @@ use crate::types::{Key, UploadId};
 use super::rows::{VersionUpdate, version_row};
 
 /// The current version as it was read, which is about to move to its own row.
-struct OutgoingVersion<'a> {
-    record: &'a ObjectRow,
-    version_state: &'a VersionState,
+pub(in crate::catalog) struct OutgoingVersion<'a> {
+    pub(in crate::catalog) record: &'a ObjectRow,
+    pub(in crate::catalog) version_state: &'a VersionState,
     /// The inline data of the object record.
-    inline: Bytes,
+    pub(in crate::catalog) inline: Bytes,
 }
 
 impl Catalog {
@@ -44,6 +44,8 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        // The object in the origin of an import is the version that this one replaces.
+        self.fetch_from_origin(bucket, key).await?;
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;
@@ -71,7 +73,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `deadline`. Nothing is
     /// changed.
-    pub(super) async fn lock_key(
+    pub(in crate::catalog) async fn lock_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -139,7 +141,7 @@ impl Catalog {
 
     /// Copies the current version to its own row, unless that copy already exists. Returns the
     /// version's name, or `None` if the version was deleted.
-    async fn store_version_row(
+    pub(in crate::catalog) async fn store_version_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -20,7 +20,7 @@ use crate::registry::BucketRecord;
 use crate::replication::ReadDetail;
 use crate::types::Key;
 
-use super::rows::{VersionUpdate, version_row};
+use super::rows::{VersionChange, VersionUpdate};
 
 /// A function that computes an updated object from the current object.
 pub(in crate::catalog) type UpdateObjectFn =
@@ -45,6 +45,7 @@ impl Catalog {
         change: Arc<UpdateObjectFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
+        self.fetch_from_origin(bucket, key).await?;
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let mut bucket = bucket.clone();
@@ -90,9 +91,9 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         // This lookup also finishes an interrupted deletion.
         let found = self.find_version(bucket, key, requested, ReadDetail::Record).await?;
-        let current = self.read_object_row(bucket, key).await?.row;
-        let version_state =
-            current.as_ref().and_then(VersionState::of).ok_or(CatalogError::Overtaken)?;
+        let current =
+            self.read_object_row(bucket, key).await?.row.ok_or(CatalogError::Overtaken)?;
+        let version_state = VersionState::of(&current).ok_or(CatalogError::Overtaken)?;
         let record = found.to_record(key);
         let name = match record.version {
             Some(id) => version_state.resolve(id).ok_or(CatalogError::Overtaken)?,
@@ -101,7 +102,8 @@ impl Catalog {
         if name == version_state.name && version_state.location == VersionLocation::ObjectRecord {
             return self.amend_object_row(bucket, key, name, (change, started_at)).await;
         }
-        self.amend_version_row(bucket, key, name, (change, started_at)).await?;
+        let version = VersionChange { key, name, record: &current, deleted: None };
+        self.amend_version_row(bucket, version, (change, started_at)).await?;
         Ok(PutReceipt { head: record, served: found.served })
     }
 
@@ -121,13 +123,8 @@ impl Catalog {
                 .filter(|version_state| version_state.location == VersionLocation::ObjectRecord);
             let version_state = version_state.ok_or(CatalogError::Overtaken)?;
             let object = change(current.object.as_ref().ok_or(CatalogError::Overtaken)?)?;
-            let (object, written) = (Some(object), Some(current.written()));
-            Ok(RecordUpdate {
-                object,
-                inline: inline.clone(),
-                written,
-                version_state: Some(version_state),
-            })
+            let (written, version_state) = (Some(current.written()), Some(version_state));
+            Ok(RecordUpdate { written, version_state, ..RecordUpdate::of_metadata(object, inline) })
         };
         self.update_object_row(bucket, key, Arc::new(update), started_at).await
     }
@@ -135,8 +132,7 @@ impl Catalog {
     async fn amend_version_row(
         &self,
         bucket: &BucketRecord,
-        key: &Key,
-        name: VersionName,
+        version: VersionChange<'_>,
         (change, started_at): (&Arc<UpdateObjectFn>, HybridTime),
     ) -> Result<(), CatalogError> {
         let change = Arc::clone(change);
@@ -147,6 +143,6 @@ impl Catalog {
             let stored = VersionContents { object: Some(object), ..stored.clone() };
             Ok(VersionUpdate { source, stored: Some(stored) })
         };
-        self.update_version_row(bucket, &version_row(bucket, key, name), started_at, update).await
+        self.change_version_row(bucket, version, started_at, Arc::new(update)).await
     }
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::catalog::delivery_state::DeliveryState;
 use crate::catalog::error::CatalogError;
+use crate::catalog::origin::{OriginRead, OriginReader, import_of, is_vacant};
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::row_keys::{object_name, object_row};
 use crate::catalog::rows::{
@@ -49,8 +51,19 @@ pub(in crate::catalog) struct FoundVersion {
     /// The inline data, if it was requested.
     pub(in crate::catalog) inline: Bytes,
     pub(in crate::catalog) served: ServiceLevel,
+    pub(in crate::catalog) delivery: DeliveryState,
+    /// The source of the data, if the object is still in the origin of an import.
+    pub(in crate::catalog) origin: Option<OriginReader>,
     written: HybridTime,
     id: Option<VersionId>,
+}
+
+/// The result of looking a vacant key up in the origin of an import.
+enum OriginLookup {
+    Absent,
+    Found(Box<FoundVersion>),
+    /// The key has been copied, or the import has ended, so the row must be read again.
+    Outdated,
 }
 
 impl FoundVersion {
@@ -78,8 +91,18 @@ impl Catalog {
         let not_found = || {
             if requested.is_some() { CatalogError::NoSuchVersion } else { CatalogError::NoSuchKey }
         };
+        let mut import =
+            import_of(bucket).filter(|_| requested.is_none_or(|id| id == VersionId::Null));
         for _ in 0..LOOKUPS_MAX {
             let read = self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want).await?;
+            if import.take().is_some_and(|import| is_vacant(read.row.as_ref(), import.id)) {
+                let seen = (read.row.map_or(0, |row| row.bucket_epoch), read.served);
+                match Box::pin(self.find_in_origin(bucket, key, want, seen)).await? {
+                    OriginLookup::Absent => return Err(not_found()),
+                    OriginLookup::Found(found) => return Ok(*found),
+                    OriginLookup::Outdated => continue,
+                }
+            }
             let current = read.row.ok_or_else(not_found)?;
             let version_state = VersionState::of(&current).ok_or_else(not_found)?;
             let name = requested.map_or(Some(version_state.name), |id| version_state.resolve(id));
@@ -107,10 +130,54 @@ impl Catalog {
                 return Err(CatalogError::DeleteMarker { version: id, modified, asked: requested });
             };
             let id = bucket.is_versioned().then_some(id);
-            return Ok(FoundVersion { object, inline, served: read.served, written, id });
+            let delivery = DeliveryState {
+                outbox: current.outbox,
+                is_current,
+                is_replica: object.is_replica(),
+            };
+            return Ok(FoundVersion {
+                object,
+                inline,
+                served: read.served,
+                delivery,
+                origin: None,
+                written,
+                id,
+            });
         }
         let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })
+    }
+
+    /// Looks up a key whose row was vacant and had the bucket epoch `row_epoch`.
+    async fn find_in_origin(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        want: ReadDetail,
+        (row_epoch, served): (u64, ServiceLevel),
+    ) -> Result<OriginLookup, CatalogError> {
+        if !self.is_import_running(bucket, row_epoch).await? {
+            return Ok(OriginLookup::Outdated);
+        }
+        let (object, origin) = match want {
+            ReadDetail::RecordAndBytes => match self.origin()?.open(bucket, key).await? {
+                OriginRead::Absent => (None, None),
+                OriginRead::Copied => return Ok(OriginLookup::Outdated),
+                OriginRead::Remote(object, reader) => (Some(object), Some(reader)),
+            },
+            _ => (self.origin()?.describe(bucket, key).await?, None),
+        };
+        let Some(object) = object else { return Ok(OriginLookup::Absent) };
+        Ok(OriginLookup::Found(Box::new(FoundVersion {
+            written: HybridTime::from_millis(object.modified.0),
+            object: object.into_stored(bucket.settings.class),
+            inline: Bytes::new(),
+            served,
+            delivery: DeliveryState::default(),
+            origin,
+            id: bucket.is_versioned().then_some(VersionId::Null),
+        })))
     }
 
     /// Returns the ID of the version that has the same upload and parts as `completed`. Returns

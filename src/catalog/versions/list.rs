@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
+use crate::catalog::origin::{OriginEntry, OriginQuery, import_of};
 use crate::catalog::pagination::page_start;
 use crate::catalog::records::ObjectRecord;
 use crate::catalog::rows::{
@@ -56,7 +57,7 @@ pub struct ListedVersion {
     /// The write of the object record that was listed. It is set only for the current version.
     pub(in crate::catalog) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
-    name: VersionName,
+    pub(in crate::catalog) name: VersionName,
 }
 
 impl ListedVersion {
@@ -86,6 +87,15 @@ pub enum VersionEntry {
     Version(Box<ListedVersion>),
     /// A common prefix, including the delimiter.
     CommonPrefix(Bytes),
+}
+
+impl VersionEntry {
+    fn position(&self) -> &[u8] {
+        match self {
+            Self::Version(version) => version.head.key.as_bytes(),
+            Self::CommonPrefix(prefix) => prefix,
+        }
+    }
 }
 
 /// One page of versions, ordered by key and then newest first.
@@ -128,7 +138,49 @@ impl Catalog {
         bucket: &BucketRecord,
         request: &ListVersions,
     ) -> Result<VersionsPage, CatalogError> {
+        if import_of(bucket).is_some() {
+            return Box::pin(self.list_versions_with_origin(bucket, request)).await;
+        }
         self.list_versions_in(bucket, None, request).await
+    }
+
+    /// Lists one page in which each object that an import has not copied yet is a `null` version.
+    async fn list_versions_with_origin(
+        &self,
+        bucket: &BucketRecord,
+        request: &ListVersions,
+    ) -> Result<VersionsPage, CatalogError> {
+        let ListVersions { prefix, delimiter, after_key: after, max, .. } = request.clone();
+        let query = OriginQuery { prefix, delimiter, after, max };
+        let origin = self.unimported_entries(bucket, &query).await?;
+        let mut page = self.list_versions_in(bucket, None, request).await?;
+        let is_new = |entry: &&OriginEntry| {
+            page.entries.binary_search_by(|own| own.position().cmp(&entry.position[..])).is_err()
+        };
+        let added = origin.entries.iter().filter(is_new).filter_map(|entry| {
+            if entry.object.is_none() {
+                return Some(VersionEntry::CommonPrefix(entry.position.clone()));
+            }
+            Some(VersionEntry::Version(Box::new(ListedVersion {
+                head: entry.to_record(bucket)?,
+                id: VersionId::Null,
+                is_latest: true,
+                is_marker: false,
+                record_write: None,
+                name: VersionName::FIRST,
+            })))
+        });
+        let added: Vec<VersionEntry> = added.collect();
+        page.entries.extend(added);
+        // The sort is stable, so the versions of a key stay in order.
+        page.entries.sort_by(|one, other| one.position().cmp(other.position()));
+        if let Some(end) = origin.end {
+            page.entries.retain(|entry| entry.position() <= &end[..]);
+            if page.next.as_ref().is_none_or(|(key, _)| *key > end) {
+                page.next = Some((end, None));
+            }
+        }
+        Ok(if page.entries.len() > max { page.truncated(max) } else { page })
     }
 
     /// Works like [`Catalog::list_versions`], but only for `segment` if one is given.

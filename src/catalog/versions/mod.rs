@@ -55,7 +55,8 @@ pub use amend::ChangeLock;
 pub use list::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 pub use remove::{DeletionRequest, DeletionResult};
 
+pub(super) use add::OutgoingVersion;
 pub(super) use amend::UpdateObjectFn;
 pub(super) use cursor::VersionCursor;
 pub(super) use find::{CLOCK_SKEW_MAX, FoundVersion, earliest_version_time, minus_clock_skew};
-pub(super) use rows::VersionUpdate;
+pub(super) use rows::{VersionUpdate, version_row};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::catalog::change_recorder::Effect;
 use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
 use crate::catalog::locks::Bypass;
@@ -19,11 +20,12 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
 use crate::registry::BucketRecord;
 use crate::registry::settings::lifecycle::VersionPosition;
+use crate::registry::settings::{ChangeSource, Purpose};
 use crate::replication::{ReadDetail, ServiceLevel, VersionOrder};
 use crate::types::{Key, UploadId};
 
 use super::cursor::VersionCursor;
-use super::rows::{VersionUpdate, version_row};
+use super::rows::{VersionChange, VersionUpdate, version_row};
 
 /// The result of a deletion.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +63,7 @@ impl DeletionRequest {
 
 /// The parameters for writing a tombstone to a version's row.
 struct VersionTombstone<'a> {
-    name: VersionName,
+    version: VersionChange<'a>,
     /// The write of the object record that still holds the version, if any. The tombstone applies
     /// only to that write.
     record_write: Option<VersionOrder>,
@@ -81,6 +83,9 @@ impl Catalog {
         version: VersionId,
         deletion: DeletionRequest,
     ) -> Result<DeletionResult, CatalogError> {
+        if version == VersionId::Null {
+            self.fetch_from_origin(bucket, key).await?;
+        }
         let clock = &self.coordinator.site().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;
@@ -146,6 +151,7 @@ impl Catalog {
         {
             return Err(CatalogError::ConditionFailed);
         }
+        self.check_not_pending(bucket, &current_record, version)?;
         let is_in_record =
             name == version_state.name && version_state.location == VersionLocation::ObjectRecord;
         let record_write = is_in_record.then(|| current_record.version.first_order());
@@ -170,13 +176,10 @@ impl Catalog {
             // deleted version.
             self.mark_upload_completed(bucket, key, upload, (object, stored.written)).await?;
         }
-        self.write_version_tombstone(
-            bucket,
-            key,
-            VersionTombstone { name, record_write, deletion },
-            started_at,
-        )
-        .await?;
+        let deleted = stored.object.as_ref();
+        let version = VersionChange { key, name, record: &current_record, deleted };
+        let tombstone = VersionTombstone { version, record_write, deletion };
+        self.write_version_tombstone(bucket, tombstone, started_at).await?;
         probe::crash_point("version deleted, object record not checked");
         match self.finish_current_deletion(bucket, key).await {
             // The caller retries the remaining steps with the current bucket record.
@@ -190,6 +193,23 @@ impl Catalog {
             }
         }
         Ok(DeletionResult { is_marker: stored.object.is_none(), ..absent })
+    }
+
+    /// Prevents a lifecycle rule from deleting a version that has not been replicated yet.
+    fn check_not_pending(
+        &self,
+        bucket: &BucketRecord,
+        record: &ObjectRow,
+        version: VersionId,
+    ) -> Result<(), CatalogError> {
+        let is_expiry =
+            self.context.as_ref().is_some_and(|it| it.source == ChangeSource::Lifecycle);
+        let Some(outbox) = record.outbox.as_ref().filter(|_| is_expiry) else { return Ok(()) };
+        let mut replications = bucket.settings.subscriptions.of(Purpose::Replication);
+        match replications.any(|it| outbox.is_pending(it.id, Some(version))) {
+            true => Err(CatalogError::ConditionFailed),
+            false => Ok(()),
+        }
     }
 
     /// Returns whether the version `name` still has the position `rank`.
@@ -213,7 +233,7 @@ impl Catalog {
     /// Returns whether a version survived its tombstone. That happens if its tags or locks were
     /// changed concurrently, because the tombstone applies only to the earlier write. A newer write
     /// may also have moved the surviving version to its own row in the meantime.
-    async fn still_exists(
+    pub(in crate::catalog) async fn still_exists(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -266,8 +286,7 @@ impl Catalog {
     async fn write_version_tombstone(
         &self,
         bucket: &BucketRecord,
-        key: &Key,
-        VersionTombstone { name, record_write, deletion }: VersionTombstone<'_>,
+        VersionTombstone { version, record_write, deletion }: VersionTombstone<'_>,
         started_at: HybridTime,
     ) -> Result<(), CatalogError> {
         let (deletion, now) = (deletion.clone(), self.time_for_locks()?);
@@ -289,10 +308,7 @@ impl Catalog {
                 (None, None) => Err(CatalogError::Superseded),
             }
         };
-        match self
-            .update_version_row(bucket, &version_row(bucket, key, name), started_at, update)
-            .await
-        {
+        match self.change_version_row(bucket, version, started_at, Arc::new(update)).await {
             // The version was already deleted.
             Err(CatalogError::Superseded) => Ok(()),
             result => result,
@@ -300,7 +316,7 @@ impl Catalog {
     }
 
     /// Promotes the newest remaining version if the current version has been deleted.
-    pub(super) async fn finish_current_deletion(
+    pub(in crate::catalog) async fn finish_current_deletion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -351,6 +367,9 @@ impl Catalog {
             version_state: Some(version_state.reverted_to(name, &stored)),
             ..RecordUpdate::default()
         });
+        // The version's row records the deletion. Later writes must get a greater sequencer.
+        let sequencer = current.and_then(|row| row.outbox).map_or(0, |outbox| outbox.sequencer);
+        let new = RecordUpdate { effect: Effect::RecordedElsewhere(sequencer), ..new };
         let update = move |current_record: Option<&ObjectRow>, _: &Bytes| match current_record
             .map(|row| row.version.first_order())
             == Some(seen)

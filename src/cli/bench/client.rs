@@ -1,4 +1,4 @@
-//! S3 client of the benchmark. It generates request bodies and verifies response bodies while they
+//! HTTP client of the benchmark. It generates request bodies and verifies response bodies while they
 //! stream.
 
 use std::sync::Arc;
@@ -15,7 +15,9 @@ use crate::client::{
 };
 use crate::env::{Clock, OsClock, timeout_at};
 
+use super::Api;
 use super::content::{Content, ContentBody};
+use super::kv::failure_kind;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,24 +44,30 @@ pub(super) struct Transferred {
 }
 
 /// Client for one bucket that sends requests round-robin to one or more endpoints.
-pub(super) struct S3Client {
+pub(super) struct BenchClient {
     endpoints: EndpointPool,
-    bucket: String,
+    pub(super) bucket: String,
+    /// Path of the bucket in the selected API, without percent-encoding.
+    pub(super) bucket_path: String,
     client: Client<ContentBody>,
     clock: Arc<OsClock>,
 }
 
-impl S3Client {
+impl BenchClient {
     pub(super) fn new(
         urls: &[String],
-        bucket: &str,
+        (api, bucket): (Api, &str),
         signing: &SigningArgs,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
         let endpoints = EndpointPool::parse(urls)?;
         let trust = endpoints.trust(signing);
         let client = Client::new(signing.authorization(), &trust, clock.clone(), REQUEST_TIMEOUT)?;
-        Ok(Self { endpoints, bucket: bucket.to_owned(), client, clock })
+        let bucket_path = match api {
+            Api::S3 => format!("/{bucket}"),
+            Api::Kv => format!("/kv/v1/{bucket}"),
+        };
+        Ok(Self { endpoints, bucket: bucket.to_owned(), bucket_path, client, clock })
     }
 
     /// Creates the bucket if it does not exist.
@@ -110,7 +118,7 @@ impl S3Client {
         let request = ClientRequest { target: self.path(key), ..ClientRequest::default() };
         let response = self.client.send(self.endpoint(), request).await?;
         if !response.status().is_success() {
-            return Err(Failure::Request(HttpResponse::of(response).await?.kind()));
+            return Err(Failure::Request(failure_kind(&HttpResponse::of(response).await?)));
         }
         let (content, mut position) = (Content::for_key(key), 0);
         let mut body = response.into_body();
@@ -144,7 +152,7 @@ impl S3Client {
     /// Lists the first page under `prefix` and verifies that it has `expected` keys.
     pub(super) async fn list(&self, prefix: &str, expected: u64) -> Result<Transferred, Failure> {
         let query = [("list-type", "2"), ("max-keys", "1000"), ("prefix", prefix)];
-        let target = target(&format!("/{}", self.bucket), &query);
+        let target = target(&self.bucket_path, &query);
         let page = self
             .send_expecting_success(ClientRequest { target, ..ClientRequest::default() })
             .await?;
@@ -158,10 +166,10 @@ impl S3Client {
     }
 
     /// Returns the request path of `key`, or of the bucket if `key` is empty.
-    fn path(&self, key: &str) -> String {
+    pub(super) fn path(&self, key: &str) -> String {
         match key {
-            "" => target(&format!("/{}", self.bucket), &[]),
-            _ => target(&format!("/{}/{key}", self.bucket), &[]),
+            "" => target(&self.bucket_path, &[]),
+            _ => target(&format!("{}/{key}", self.bucket_path), &[]),
         }
     }
 
@@ -169,21 +177,21 @@ impl S3Client {
         self.endpoints.get(self.endpoints.next(self.clock.monotonic()))
     }
 
-    async fn send(
+    pub(super) async fn send(
         &self,
         request: ClientRequest<ContentBody>,
     ) -> Result<HttpResponse, TransportError> {
         self.client.ask(self.endpoint(), request).await
     }
 
-    async fn send_expecting_success(
+    pub(super) async fn send_expecting_success(
         &self,
         request: ClientRequest<ContentBody>,
     ) -> Result<HttpResponse, Failure> {
         let response = self.send(request).await?;
         match response.status.is_success() {
             true => Ok(response),
-            false => Err(Failure::Request(response.kind())),
+            false => Err(Failure::Request(failure_kind(&response))),
         }
     }
 }

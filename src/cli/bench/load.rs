@@ -7,16 +7,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::client::Condition;
 use crate::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
 use crate::types::{ByteCount, counted};
 
-use super::client::{Failure, S3Client, Transferred};
+use super::client::{BenchClient, Failure, Transferred};
 use super::content::{Content, mix};
 use super::stats::Histogram;
-use super::{BenchArgs, DEFAULT_KEYS, Operation};
+use super::{Api, BenchArgs, DEFAULT_KEYS, Operation};
 
 /// Number of workers that write the initial objects before a measurement.
 const FILL_WORKERS: u64 = 32;
@@ -102,8 +103,11 @@ struct Progress {
 
 /// Workload to run against a bucket.
 pub(super) struct LoadGenerator {
-    client: Arc<S3Client>,
+    client: Arc<BenchClient>,
     clock: Arc<OsClock>,
+    api: Api,
+    /// The context of the last read or write of each key index, for key-value swaps.
+    contexts: Mutex<BTreeMap<u64, String>>,
     operation: Operation,
     size: u64,
     concurrency: u64,
@@ -117,11 +121,13 @@ pub(super) struct LoadGenerator {
 
 impl LoadGenerator {
     /// Creates the workload that `args` describe.
-    pub(super) fn new(client: Arc<S3Client>, clock: Arc<OsClock>, args: &BenchArgs) -> Self {
+    pub(super) fn new(client: Arc<BenchClient>, clock: Arc<OsClock>, args: &BenchArgs) -> Self {
         let bounded = args.operation.needs_objects();
         Self {
             client,
             clock,
+            api: args.api,
+            contexts: Mutex::default(),
             operation: args.operation,
             size: args.size.0,
             concurrency: u64::from(args.concurrency),
@@ -158,6 +164,25 @@ impl LoadGenerator {
             .await;
         match results.errors.first_key_value() {
             Some((kind, _)) => bail!("cannot write the initial objects: {kind}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads the context of every key, so that each measured swap is a single request.
+    pub(super) async fn read_contexts(self: &Arc<Self>, tasks: &TokioTasks) -> anyhow::Result<()> {
+        let keys = self.keys.unwrap_or(DEFAULT_KEYS);
+        let read = |load: Arc<Self>, worker: u64| async move {
+            let mut results = RunResults::default();
+            for index in (worker..keys).step_by(FILL_WORKERS as usize) {
+                match load.client.read_context(&load.key(index)).await {
+                    Ok(context) => drop(load.contexts.lock().insert(index, context)),
+                    Err(failure) => results.record_failure(failure),
+                }
+            }
+            results
+        };
+        match self.run_workers(tasks, FILL_WORKERS.min(keys), read).await.errors.first_key_value() {
+            Some((kind, _)) => bail!("cannot read the initial values: {kind}"),
             None => Ok(()),
         }
     }
@@ -226,7 +251,8 @@ impl LoadGenerator {
         loop {
             let start = self.clock.monotonic();
             random = mix(random);
-            let Some((operation, index)) = self.choose(random).filter(|_| start < end) else {
+            let Some((operation, index)) = self.choose(worker, random).filter(|_| start < end)
+            else {
                 return results;
             };
             match self.perform(operation, index).await {
@@ -247,10 +273,15 @@ impl LoadGenerator {
 
     /// Picks the next operation and key index. Returns `None` once every key has been created or
     /// deleted.
-    fn choose(&self, random: u64) -> Option<(Operation, u64)> {
+    fn choose(&self, worker: u64, random: u64) -> Option<(Operation, u64)> {
         let keys = self.keys.unwrap_or(u64::MAX);
         let next_index = || self.next.fetch_add(1, Ordering::Relaxed);
         match self.operation {
+            // Each worker has its own keys, so that no swap fails because of another worker.
+            Operation::Replace if self.api == Api::Kv => {
+                let own = random % (keys / self.concurrency).max(1);
+                Some((self.operation, worker + own * self.concurrency))
+            }
             Operation::Put | Operation::Replace => Some((self.operation, next_index() % keys)),
             Operation::Create | Operation::Delete => {
                 Some((self.operation, next_index())).filter(|(_, at)| *at < keys)
@@ -267,6 +298,7 @@ impl LoadGenerator {
         match operation {
             Operation::Put => self.put(index, Condition::None).await,
             Operation::Create => self.put(index, Condition::Absent).await,
+            Operation::Replace if self.api == Api::Kv => self.swap(index).await,
             Operation::Replace => {
                 let etag = Content::for_key(&self.key(index)).etag(self.size);
                 self.put(index, Condition::Matches(&etag)).await
@@ -274,9 +306,25 @@ impl LoadGenerator {
             Operation::Get | Operation::Mixed => self.client.get(&self.key(index), self.size).await,
             Operation::Delete => self.client.delete(&self.key(index)).await,
             Operation::List => {
-                self.client.list(&self.prefix, self.keys.unwrap_or(DEFAULT_KEYS).min(1_000)).await
+                let expected = self.keys.unwrap_or(DEFAULT_KEYS).min(1_000);
+                match self.api {
+                    Api::S3 => self.client.list(&self.prefix, expected).await,
+                    Api::Kv => self.client.scan(&self.prefix, expected).await,
+                }
             }
         }
+    }
+
+    /// Swaps a value. After a failed swap, the next one reads the key's context again.
+    async fn swap(&self, index: u64) -> Result<Transferred, Failure> {
+        let (key, known) = (self.key(index), self.contexts.lock().remove(&index));
+        let context = match known {
+            Some(context) => context,
+            None => self.client.read_context(&key).await?,
+        };
+        let next = self.client.swap(&key, self.size, context).await?;
+        self.contexts.lock().extend(next.map(|context| (index, context)));
+        Ok(Transferred { bytes: self.size })
     }
 
     async fn put(&self, index: u64, condition: Condition<'_>) -> Result<Transferred, Failure> {

@@ -1,5 +1,5 @@
-//! The `quorate bench` command, which generates load on any S3 endpoint, verifies every byte that
-//! it reads, and measures performance.
+//! The `quorate bench` command, which generates load on any S3 endpoint or on the key-value API,
+//! verifies every byte that it reads, and measures performance.
 //!
 //! # Invariants
 //! 1. An object's content is derived from its key, so a read can be verified without a record of
@@ -10,6 +10,7 @@
 
 mod client;
 mod content;
+mod kv;
 mod load;
 mod report;
 mod stats;
@@ -21,6 +22,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
@@ -28,11 +30,12 @@ use crate::env::{OsClock, TokioTasks};
 use crate::types::ByteCount;
 
 use super::OutputFormat;
+use super::bucket::KvModeArg;
 use super::report::{Exit, Report};
 use super::signing::SigningArgs;
 use super::value_parsers;
 
-use client::S3Client;
+use client::BenchClient;
 use load::{LoadGenerator, RunResults};
 use report::BenchReport;
 use usage::Usage;
@@ -45,7 +48,13 @@ pub(super) struct BenchArgs {
     /// Workload to run
     #[arg(value_enum)]
     operation: Operation,
-    /// S3 endpoint URL; repeat the flag to spread requests round-robin across several endpoints
+    /// API to send the requests to
+    #[arg(long, value_enum, default_value = "s3")]
+    api: Api,
+    /// Key-value mode of the bucket, for --api kv [default: strong]
+    #[arg(long, value_enum, value_name = "MODE")]
+    kv: Option<KvModeArg>,
+    /// URL of that API; repeat the flag to spread requests round-robin across several endpoints
     #[arg(
         long = "endpoint",
         env = "AWS_ENDPOINT_URL",
@@ -88,6 +97,16 @@ pub(super) struct BenchArgs {
     signing: SigningArgs,
 }
 
+/// The API that a benchmark uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Api {
+    /// The S3 API of any store
+    S3,
+    /// Quorate's key-value API
+    Kv,
+}
+
 /// Benchmark workload, or the type of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -96,7 +115,9 @@ pub(super) enum Operation {
     Put,
     /// Write objects only if they do not exist (If-None-Match: *)
     Create,
-    /// Overwrite objects only if they are unchanged (If-Match with their ETag)
+    /// Overwrite objects only if they are unchanged (If-Match with their ETag, or a key-value
+    /// compare-and-swap); also called cas
+    #[value(alias = "cas")]
     Replace,
     /// Read objects
     Get,
@@ -118,13 +139,24 @@ impl Operation {
 /// Runs `quorate bench`.
 pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result<Report> {
     let clock = Arc::new(OsClock::new());
-    let client = S3Client::new(&args.endpoints, &args.bucket, &args.signing, clock.clone())?;
-    let client = Arc::new(client);
-    client.ensure_bucket().await?;
+    let bucket = (args.api, args.bucket.as_str());
+    let client = Arc::new(BenchClient::new(&args.endpoints, bucket, &args.signing, clock.clone())?);
+    let is_swap = args.api == Api::Kv && args.operation == Operation::Replace;
+    if is_swap && args.keys.unwrap_or(DEFAULT_KEYS) < u64::from(args.concurrency) {
+        bail!("--keys must be at least --concurrency, because each worker swaps its own keys");
+    }
+    match (args.api, args.kv) {
+        (Api::S3, Some(_)) => bail!("--kv requires --api kv"),
+        (Api::S3, None) => client.ensure_bucket().await?,
+        (Api::Kv, mode) => client.ensure_kv_bucket(mode.unwrap_or(KvModeArg::Strong)).await?,
+    }
     let load = Arc::new(LoadGenerator::new(client, clock, &args));
     let tasks = TokioTasks::current();
     if args.operation.needs_objects() && !args.skip_fill {
         load.fill(&tasks).await?;
+    }
+    if is_swap {
+        load.read_contexts(&tasks).await?;
     }
     let before = Usage::for_pids(&args.pids)?;
     let own_before = Usage::for_current_process()?;

@@ -10,7 +10,7 @@ use crate::types::ByteCount;
 use super::load::RunResults;
 use super::stats::Latencies;
 use super::usage::Usage;
-use super::{BenchArgs, Operation};
+use super::{Api, BenchArgs, Operation};
 
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_073_741_824.0;
@@ -63,6 +63,7 @@ impl ResourceStats {
 /// Complete output of `quorate bench`.
 #[derive(Debug, Serialize)]
 pub(super) struct BenchReport {
+    api: Api,
     operation: Operation,
     endpoints: Vec<String>,
     object_bytes: u64,
@@ -100,6 +101,7 @@ impl BenchReport {
             })
             .collect();
         Self {
+            api: args.api,
             operation: args.operation,
             endpoints: args.endpoints.clone(),
             object_bytes: args.size.0,

@@ -86,19 +86,34 @@ pub(super) struct KvClient {
 impl KvClient {
     /// Creates a client from the command-line flags.
     pub(super) fn new(args: &ClientArgs) -> anyhow::Result<Self> {
+        Self::waiting(args, Duration::ZERO)
+    }
+
+    /// Creates a client for requests that may wait for a change during `wait`.
+    pub(super) fn waiting(args: &ClientArgs, wait: Duration) -> anyhow::Result<Self> {
+        let timeout = REQUEST_TIMEOUT.saturating_add(wait);
         let endpoints = EndpointPool::parse(std::slice::from_ref(&args.endpoint))?;
         let trust = endpoints.trust(&args.signing);
         let clock = Arc::new(OsClock::new());
-        let client = Client::new(args.signing.authorization(), &trust, clock, REQUEST_TIMEOUT)?;
+        let client = Client::new(args.signing.authorization(), &trust, clock, timeout)?;
         Ok(Self { endpoints, client })
     }
 
     /// Sends a request and returns the response if its status is 2xx or 300 (siblings).
     pub(super) async fn send(&self, request: KvRequest<'_>) -> anyhow::Result<HttpResponse> {
+        self.send_with(request, Vec::new()).await
+    }
+
+    /// Works like [`Self::send`] with additional headers, and also returns a 304 response.
+    pub(super) async fn send_with(
+        &self,
+        request: KvRequest<'_>,
+        mut headers: Vec<(&'static str, String)>,
+    ) -> anyhow::Result<HttpResponse> {
         let (endpoint, method) = (self.endpoints.get(0), &request.method);
         let query: Vec<(&str, &str)> =
             request.query.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let mut headers = vec![("accept", "application/json".to_owned())];
+        headers.push(("accept", "application/json".to_owned()));
         headers.extend(request.precondition.header());
         let http_request = ClientRequest {
             method: method.clone(),
@@ -110,7 +125,9 @@ impl KvClient {
             let next = "select a running node with --endpoint or QUORATE_KV_URL";
             transport_error(&error, (endpoint, method), ("the key-value API", next))
         })?;
-        if response.status.is_success() || response.status == StatusCode::MULTIPLE_CHOICES {
+        if response.status.is_success()
+            || matches!(response.status, StatusCode::MULTIPLE_CHOICES | StatusCode::NOT_MODIFIED)
+        {
             return Ok(response);
         }
         match KvApiError::from_response(&response, method) {

@@ -1,6 +1,11 @@
 //! The `quorate kv` command, which reads, writes, deletes and lists keys through the key-value API.
 
 mod client;
+mod documents;
+mod export;
+mod import;
+mod operations;
+mod records;
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
@@ -11,7 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::Method;
-use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::client::{HttpResponse, KvPrecondition};
 use crate::replication::Level;
@@ -22,11 +27,16 @@ use super::report::{Exit, Report};
 use super::table::{Table, format_time};
 
 use client::{ClientArgs, KvApiError, KvClient, KvRequest};
+use documents::{Entry, Page, Tagged, Values, WriteResult};
+use operations::{BatchArgs, CreateBucketArgs, DeleteArgs, MemberArgs, UpdateArgs, WaitArgs};
 
 /// Maximum number of entries requested per page of a listing.
 const PAGE_SIZE: usize = 1_000;
 /// Maximum number of characters shown for each sibling value.
 const PREVIEW_CHARS: usize = 48;
+
+/// The query parameters or the headers of a request.
+type Pairs = Vec<(&'static str, String)>;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum KvCommand {
@@ -36,6 +46,8 @@ pub(super) enum KvCommand {
         key: KeyArgs,
         #[command(flatten)]
         reads: ReadArgs,
+        #[command(flatten)]
+        waits: WaitArgs,
     },
     /// Write a value to a key
     Put {
@@ -50,22 +62,41 @@ pub(super) enum KvCommand {
         /// Write only if the key does not exist (requires a bucket created with --kv strong)
         #[arg(long, conflicts_with = "context")]
         if_absent: bool,
+        /// Seconds after which the value expires [default: never]
+        #[arg(long, value_name = "SECONDS")]
+        ttl: Option<u64>,
+        /// Content type that reads return [default: application/octet-stream]
+        #[arg(long, value_name = "TYPE")]
+        content_type: Option<String>,
         #[command(flatten)]
         writes: WriteArgs,
     },
-    /// Delete the values that --context covers, or all current values if no context is given
-    Delete {
+    /// Delete a key, the values that --context covers, or all keys with a prefix
+    Delete(DeleteArgs),
+    /// Add an amount to a counter, and print the new value
+    Increment {
         #[command(flatten)]
         key: KeyArgs,
+        /// Amount to add, which may be negative
+        #[arg(default_value_t = 1, allow_negative_numbers = true)]
+        amount: i64,
         #[command(flatten)]
-        writes: WriteArgs,
-        /// Number of replicas that must respond to the read that precedes the delete [default: set
-        /// by the bucket's level]
-        #[arg(long, conflicts_with = "level")]
-        r: Option<u8>,
+        update: UpdateArgs,
     },
+    /// Add members to a set, and print the set
+    Add(MemberArgs),
+    /// Remove members from a set, and print the set
+    Remove(MemberArgs),
+    /// Run a batch of reads and writes from a JSON document (exit code 3 if one of them fails)
+    Batch(BatchArgs),
+    /// Create a bucket that belongs to the account of the access key
+    CreateBucket(CreateBucketArgs),
     /// List keys in sorted order
     List(ListArgs),
+    /// Write the keys of a bucket as JSON Lines, with their content types, expiry and siblings
+    Export(export::ExportArgs),
+    /// Write the records of an export to a bucket
+    Import(import::ImportArgs),
 }
 
 #[derive(Args, Debug)]
@@ -95,6 +126,9 @@ pub(super) struct WriteArgs {
     /// context covers
     #[arg(long, allow_hyphen_values = true)]
     context: Option<String>,
+    /// Write only if the key has this entity tag, or with "*", only if it exists
+    #[arg(long, value_name = "ETAG")]
+    if_match: Option<String>,
     /// Consistency level: eventual, quorum, strict, all, or explicit quorums such as r=1,w=2
     /// [default: the bucket's level]
     #[arg(long)]
@@ -102,6 +136,14 @@ pub(super) struct WriteArgs {
     /// Number of replicas that must store the write durably [default: set by the bucket's level]
     #[arg(long, conflicts_with = "level")]
     w: Option<u8>,
+}
+
+impl WriteArgs {
+    /// Returns the headers for the condition and for `ttl`.
+    fn headers(&self, ttl: Option<u64>) -> Pairs {
+        let ttl = ttl.map(|seconds| ("x-quorate-ttl", seconds.to_string()));
+        self.if_match.iter().map(|tag| ("if-match", tag.clone())).chain(ttl).collect()
+    }
 }
 
 #[derive(Args, Debug)]
@@ -117,6 +159,14 @@ pub(super) struct ListArgs {
     /// List only keys that sort after this key
     #[arg(long)]
     after: Option<String>,
+    /// List only keys that sort before this key
+    #[arg(long)]
+    end: Option<String>,
+    /// List the keys in descending order
+    #[arg(long)]
+    reverse: bool,
+    #[command(flatten)]
+    waits: WaitArgs,
     /// Maximum number of entries to list
     #[arg(long, default_value_t = 10_000)]
     limit: usize,
@@ -126,63 +176,33 @@ pub(super) struct ListArgs {
     client: ClientArgs,
 }
 
-/// Values of a key, as returned by the API and printed by `-o json`.
-#[derive(Serialize, Deserialize)]
-struct Values {
-    context: Option<String>,
-    siblings: Vec<Value>,
-    deletions: usize,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Value {
-    value: String,
-    bytes: u64,
-    crc32c: String,
-    dot: String,
-    stamp: String,
-}
-
-/// Result of a write.
-#[derive(Serialize)]
-struct WriteResult {
-    siblings: u64,
-    context: Option<String>,
-    level: Option<String>,
-    degraded: bool,
-}
-
-/// One page of keys.
-#[derive(Serialize, Deserialize)]
-struct Page {
-    bucket: String,
-    entries: Vec<Entry>,
-    next: Option<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum Entry {
-    Key { key: String, siblings: u64, bytes: u64, stamp: String },
-    Prefix { prefix: String },
-}
-
 /// Runs `quorate kv`.
 pub(super) async fn run(command: KvCommand, output: OutputFormat) -> anyhow::Result<Report> {
     match command {
-        KvCommand::Get { key, reads } => get(&key, &reads, output).await,
-        KvCommand::Put { key, value, file, if_absent, writes } => {
+        KvCommand::Get { key, reads, waits } => get(&key, (&reads, &waits), output).await,
+        KvCommand::Put { key, value, file, if_absent, ttl, content_type, writes } => {
             let value = read_value(value, file)?;
             let query = level_query(writes.level, None, writes.w);
             let precondition =
                 if if_absent { KvPrecondition::Nothing } else { writes.context.as_deref().into() };
-            write(&key, (Method::PUT, query), precondition, value, output).await
+            let mut headers = writes.headers(ttl);
+            headers.extend(content_type.map(|content_type| ("content-type", content_type)));
+            write(&key, (Method::PUT, query, headers), precondition, value, output).await
         }
-        KvCommand::Delete { key, writes, r } => {
-            let query = level_query(writes.level, r, writes.w);
-            let precondition = writes.context.as_deref().into();
-            write(&key, (Method::DELETE, query), precondition, Bytes::new(), output).await
+        KvCommand::Delete(args) => operations::delete(args, output).await,
+        KvCommand::Increment { key, amount, update } => {
+            operations::update(&key, &update, json!({ "increment": amount }), output).await
         }
+        KvCommand::Add(MemberArgs { key, members, update }) => {
+            operations::update(&key, &update, json!({ "add": members }), output).await
+        }
+        KvCommand::Remove(MemberArgs { key, members, update }) => {
+            operations::update(&key, &update, json!({ "remove": members }), output).await
+        }
+        KvCommand::Batch(args) => operations::batch(args, output).await,
+        KvCommand::CreateBucket(args) => operations::create_bucket(args, output).await,
+        KvCommand::Export(args) => export::run(&args, output).await,
+        KvCommand::Import(args) => import::run(&args, output).await,
         KvCommand::List(args) => list(&args, output).await,
     }
 }
@@ -210,20 +230,20 @@ fn read_value(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<By
     }
 }
 
-async fn get(key: &KeyArgs, reads: &ReadArgs, output: OutputFormat) -> anyhow::Result<Report> {
-    let client = KvClient::new(&key.client)?;
-    let request = KvRequest {
-        method: Method::GET,
-        bucket: &key.bucket,
-        key: &key.key,
-        query: level_query(reads.level, reads.r, None),
-        precondition: KvPrecondition::Anything,
-        value: Bytes::new(),
-    };
-    let response = match client.send(request).await {
-        Ok(response) => response,
+async fn get(
+    key: &KeyArgs,
+    (reads, waits): (&ReadArgs, &WaitArgs),
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let query = level_query(reads.level, reads.r, None);
+    let response = match waits.read(&key.client, (&key.bucket, &key.key), query).await {
+        Ok(Some(response)) => response,
+        Ok(None) => return Ok(Report::text("").exit(Exit::Warn)),
         Err(error) => return handle_read_error(error, output),
     };
+    if response.header("x-quorate-type").is_some() {
+        return operations::report_typed(&response, output);
+    }
     let values: Values = serde_json::from_slice(&response.body)
         .context("cannot parse the response; the node may run a different release")?;
     let exit = if values.siblings.len() > 1 { Exit::Warn } else { Exit::Ok };
@@ -237,8 +257,8 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: OutputFormat) -> anyhow::R
             Ok(Report::text(""))
         }
         _ => {
-            Ok(Report::formatted(output, &values, |values| render_siblings(key, values))?
-                .exit(exit))
+            let tagged = Tagged { document: &values, etag: response.header("etag") };
+            Ok(Report::formatted(output, &tagged, |_| render_siblings(key, &values))?.exit(exit))
         }
     }
 }
@@ -323,14 +343,14 @@ fn written_at(stamp: &str) -> String {
 
 async fn write(
     key: &KeyArgs,
-    (method, query): (Method, Vec<(&'static str, String)>),
+    (method, query, headers): (Method, Pairs, Pairs),
     precondition: KvPrecondition<'_>,
     value: Bytes,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (bucket, name) = (key.bucket.as_str(), key.key.as_str());
     let request = KvRequest { method, bucket, key: name, query, precondition, value };
-    let response = KvClient::new(&key.client)?.send(request).await?;
+    let response = KvClient::new(&key.client)?.send_with(request, headers).await?;
     let write_result = write_result(&response);
     Report::formatted(output, &write_result, |write_result| {
         // If the response has a context, the new value is the only live value. Any other siblings
@@ -356,15 +376,16 @@ fn write_result(response: &HttpResponse) -> WriteResult {
     WriteResult {
         siblings: siblings.unwrap_or(1),
         context: response.header("x-quorate-context"),
+        etag: response.header("etag"),
+        expires: response.header("x-quorate-expires").and_then(|text| text.parse().ok()),
         level: response.header("x-quorate-level"),
         degraded: response.header("x-quorate-degraded").is_some(),
     }
 }
 
 async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
-    let client = KvClient::new(&args.client)?;
     let mut all = Page { bucket: args.bucket.clone(), entries: Vec::new(), next: None };
-    let mut start = args.after.clone().map(|after| ("after", after));
+    let (mut etag, no_wait) = (None, WaitArgs::default());
     if args.limit == 0 {
         bail!("--limit must be at least 1");
     }
@@ -375,28 +396,27 @@ async fn list(args: &ListArgs, output: OutputFormat) -> anyhow::Result<Report> {
             ("prefix", args.prefix.clone()),
             ("limit", remaining.min(PAGE_SIZE).to_string()),
         ]);
-        query.extend(args.delimiter.clone().map(|delimiter| ("delimiter", delimiter)));
-        query.extend(start.take());
+        let reverse = args.reverse.then(|| "true".to_owned());
+        // An older node rejects a token together with a lower bound, which only a reversed scan needs.
+        let after = args.after.clone().filter(|_| args.reverse || all.next.is_none());
+        let options = [("delimiter", &args.delimiter), ("end", &args.end), ("token", &all.next)];
+        let options = options.into_iter().chain([("after", &after), ("reverse", &reverse)]);
+        query.extend(options.filter_map(|(name, value)| Some((name, value.clone()?))));
         query.retain(|(_, value)| !value.is_empty());
-        let request = KvRequest {
-            method: Method::GET,
-            bucket: &args.bucket,
-            key: "",
-            query,
-            precondition: KvPrecondition::Anything,
-            value: Bytes::new(),
+        let waits = if all.next.is_none() { &args.waits } else { &no_wait };
+        let Some(response) = waits.read(&args.client, (&args.bucket, ""), query).await? else {
+            return Ok(Report::text("").exit(Exit::Warn));
         };
-        let response = client.send(request).await?;
+        etag = etag.or(response.header("etag"));
         let page: Page = serde_json::from_slice(&response.body)
             .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
-        all.next.clone_from(&page.next);
-        match page.next {
-            Some(next) => start = Some(("token", next)),
-            None => break,
+        all.next = page.next;
+        if all.next.is_none() {
+            break;
         }
     }
-    Report::formatted(output, &all, |all| render(args, all))
+    Report::formatted(output, &Tagged { document: &all, etag }, |_| render(args, &all))
 }
 
 fn render(args: &ListArgs, page: &Page) -> String {
@@ -412,7 +432,7 @@ fn render(args: &ListArgs, page: &Page) -> String {
                 last = prefix;
                 table.row([escape_key(prefix)]);
             }
-            Entry::Key { key, siblings, bytes, stamp } => {
+            Entry::Key { key, siblings, bytes, stamp, .. } => {
                 last = key;
                 let written = written_at(stamp);
                 table.row([escape_key(key), siblings.to_string(), bytes.to_string(), written]);
@@ -432,21 +452,27 @@ fn render(args: &ListArgs, page: &Page) -> String {
 /// Returns the shell command that continues the listing after `last`.
 fn list_after(args: &ListArgs, last: &str) -> String {
     let prefix = Some(args.prefix.as_str()).filter(|prefix| !prefix.is_empty());
-    let options =
-        [("prefix", prefix), ("delimiter", args.delimiter.as_deref()), ("after", Some(last))];
+    let (after, end) = match args.reverse {
+        true => (args.after.as_deref(), Some(last)),
+        false => (Some(last), args.end.as_deref()),
+    };
+    let delimiter = args.delimiter.as_deref();
+    let options = [("prefix", prefix), ("delimiter", delimiter), ("after", after), ("end", end)];
     let options = options.into_iter().filter_map(|(name, value)| {
         let value = value?.replace('\'', r"'\''");
         Some(format!(" --{name}='{value}'"))
     });
-    format!("quorate kv list {}{}", args.bucket, options.collect::<String>())
+    let reverse = if args.reverse { " --reverse" } else { "" };
+    format!("quorate kv list {}{}{reverse}", args.bucket, options.collect::<String>())
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        Entry, KeyArgs, ListArgs, Page, Value, Values, escape_key, preview, render,
-        render_siblings, shell_quote, written_at,
+        Entry, KeyArgs, ListArgs, Page, Values, escape_key, preview, render, render_siblings,
+        shell_quote, written_at,
     };
+    use crate::cli::kv::documents::Value;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use clap::{Args as _, Command, FromArgMatches as _};
@@ -465,6 +491,7 @@ mod tests {
             crc32c: String::new(),
             dot: "n.1.0:1".into(),
             stamp: "1445412480123.0-n".into(),
+            attributes: <_>::default(),
         };
         let values = Values {
             context: Some("CTX".into()),

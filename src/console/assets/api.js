@@ -2,7 +2,25 @@
 
 const KEPT = 'quorate.session';
 
-/** What the node says of the session: `is_operator`, `name`, `region`, `s3_ports`. */
+/** The time for which a tab that was opened from a link waits for the session of another tab, in milliseconds. */
+const HANDOVER_MS = 1000;
+/** The additional time for which it waits for more recently used tabs after the first reply, in milliseconds. */
+const OTHER_TABS_MS = 100;
+/** A response to HEAD has no body, and a proxy in front of the node sends its own, so often only the status is known. */
+const STATUS_MESSAGES = {
+  403: 'You do not have permission to do this.',
+  404: 'The requested item does not exist.',
+  500: 'The storage service failed to process the request. Contact your administrator.',
+  502: 'The storage service cannot be reached. Try again in a few minutes.',
+  503: 'The storage service is temporarily unavailable. Try again in a few minutes, and contact your administrator if the problem persists.',
+  504: 'The storage service did not respond in time. Try again in a few minutes.',
+  507: 'The storage service has no free space. Contact your administrator.',
+};
+
+/**
+ * What the node says of the session: `is_operator`, `name`, `region`, `s3_ports`.
+ * @type {any}
+ */
 export const session = {};
 /** Tells `ended` when the node no longer knows the session. */
 export const sessionEvents = new EventTarget();
@@ -26,13 +44,17 @@ export function refusal(status, text) {
   }
   try {
     const { code, message, next } = JSON.parse(text);
-    return new Failure(status, code, message, next);
+    // Only operators can run the commands that the node suggests.
+    return new Failure(status, code, message, session.is_operator || !next?.startsWith('quorate ') ? next : '');
   } catch {
-    return new Failure(status, String(status), `The request failed with HTTP status ${status}.`);
+    return new Failure(status, String(status), STATUS_MESSAGES[status] ?? `The request failed with HTTP status ${status}.`);
   }
 }
 
-/** The answer, whatever its status. */
+/**
+ * The answer, whatever its status.
+ * @type {(path: string, options: any) => Promise<Response>}
+ */
 export async function send(path, { headers, ...options }) {
   try {
     return await fetch(path, { ...options, cache: 'no-store', headers: { ...headers, authorization: authorization() } });
@@ -49,7 +71,10 @@ async function json(method, path, body, signal) {
   return text ? JSON.parse(text) : null;
 }
 
-/** Asks the admin API; `path` is what follows `/v1/`. */
+/**
+ * Asks the admin API; `path` is what follows `/v1/`.
+ * @type {(method: string, path: string, body?: any, signal?: any) => Promise<any>}
+ */
 export const admin = (method, path, body, signal) => json(method, `admin/v1/${path}`, body, signal);
 /** Asks the console itself. */
 export const own = (method, path, body) => json(method, `api/${path}`, body);
@@ -60,8 +85,30 @@ export async function signIn(claim, path = 'session') {
   Object.assign(session, told);
 }
 
-/** Whether this tab is still signed in. */
+// A tab that is opened from a link starts with an empty session storage. It obtains the session from the other tabs over
+// this channel, which only pages of the same origin and port can join.
+const tabs = new BroadcastChannel(KEPT);
+let lastUsed = 0;
+for (const kind of ['pointerdown', 'keydown']) addEventListener(kind, () => { lastUsed = Date.now(); }, true);
+tabs.addEventListener('message', ({ data }) => {
+  if (data === 'wanted' && sessionStorage.getItem(KEPT)) tabs.postMessage({ token: sessionStorage.getItem(KEPT), lastUsed });
+});
+
+/** Adopts the session of the most recently used tab, which is the tab in which the link was opened. */
+async function adoptSession() {
+  const [replies, done] = [[], new AbortController()];
+  await new Promise((resolve) => {
+    tabs.addEventListener('message', ({ data }) => data.token && replies.push(data) && setTimeout(resolve, OTHER_TABS_MS), { signal: done.signal });
+    tabs.postMessage('wanted');
+    setTimeout(resolve, HANDOVER_MS);
+  });
+  done.abort();
+  if (replies.length) sessionStorage.setItem(KEPT, replies.sort((a, b) => b.lastUsed - a.lastUsed)[0].token);
+}
+
+/** Whether this tab is still signed in. The console's address without a page always allows a separate sign-in. */
 export async function resume() {
+  if (!sessionStorage.getItem(KEPT) && location.hash) await adoptSession();
   if (!sessionStorage.getItem(KEPT)) return false;
   Object.assign(session, await own('GET', 'session'));
   return true;

@@ -3,7 +3,7 @@
 import { own } from './api.js';
 import { h } from './dom.js';
 import { bytes, counted } from './format.js';
-import { to } from './routes.js';
+import { backTo, to } from './routes.js';
 import { actions, badge } from './widgets.js';
 
 export const LEVELS = [
@@ -25,11 +25,18 @@ export function traits(bucket) {
 }
 
 /** Links to the bucket and to each folder of `prefix`. */
-export function crumbs(bucket, prefix, more = {}) {
+export function crumbs(bucket, prefix, more = {}, page = 'objects') {
   const folders = prefix.split('/').slice(0, -1);
-  const link = (name, at) => h('a', { href: to('objects', { bucket, prefix: `${folders.slice(0, at + 1).join('/')}/`, ...more }) }, name || '(no name)');
+  const link = (name, at) => h('a', { href: to(page, { bucket, prefix: `${folders.slice(0, at + 1).join('/')}/`, ...more }) }, name || '(no name)');
   return h('nav.crumbs', { 'aria-label': 'Folders' }, h('a', { href: to('buckets') }, 'Buckets'),
-    h('a', { href: to('objects', { bucket, ...more }) }, bucket), folders.map(link));
+    h('a', { href: to(page, { bucket, ...more }) }, bucket), folders.map(link));
+}
+
+/** Links to the bucket and to each folder on the way to `key`. They lead back to the listing on `page` as it was left. */
+export function crumbsTo(page, bucket, key) {
+  const folders = key.split('/').slice(0, -1);
+  const link = (name, depth) => h('a', { href: backTo(to(page, { bucket, prefix: folders.slice(0, depth).map((it) => `${it}/`).join('') })) }, name || '(no name)');
+  return h('nav.crumbs', { 'aria-label': 'Folders' }, h('a', { href: to('buckets') }, 'Buckets'), [bucket, ...folders].map(link));
 }
 
 /** One line about the bucket. */
@@ -45,6 +52,6 @@ export function bucketHeading(bucket, shown, ...controls) {
   const tab = (page, label) => h('a', { href: to(page, { bucket: bucket.name }), 'aria-current': page === shown && 'page' }, label);
   return [
     h('div.heading', null, h('div', null, h('h1', { tabindex: -1 }, bucket.name), summary(bucket)), actions(controls)),
-    h('nav.tabs', { 'aria-label': 'Bucket' }, tab('objects', 'Objects'), tab('settings', 'Settings')),
+    h('nav.tabs', { 'aria-label': 'Bucket' }, tab('objects', 'Objects'), tab('values', 'Key-value'), tab('settings', 'Settings')),
   ];
 }

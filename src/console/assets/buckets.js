@@ -4,45 +4,81 @@ import { admin, own, session } from './api.js';
 import { LEVELS, traits } from './bucket.js';
 import { lastStatus } from './cluster.js';
 import { sh } from './commands.js';
-import { ask } from './dialog.js';
-import { fill, h } from './dom.js';
-import { count, moment, quota, replicaCount } from './format.js';
+import { ask, tell } from './dialog.js';
+import { fill, h, update } from './dom.js';
+import { NONE, bytes, count, moment, parseBytes, quota, replicaCount } from './format.js';
 import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
-import { request } from './s3.js';
-import { badge, button, card, empty, field, heading, note, table, toast } from './widgets.js';
+import { call, request } from './s3.js';
+import { badge, button, card, empty, field, heading, note, problem, table, toast } from './widgets.js';
 
 const SHOWN_MAX = 500;
+const COUNTED_AT_ONCE = 20;
 const NAME = { label: 'Name', name: 'name', required: true, minlength: 3, maxlength: 63, help: 'Use 3 to 63 lowercase letters, numbers, periods and hyphens.' };
+
+const OPTIONS = [
+  { label: 'Enable versioning', name: 'versioning', type: 'checkbox' },
+  { label: 'Enable Object Lock, which includes versioning and cannot be disabled', name: 'lock', type: 'checkbox' }];
+const KV_MODE = { label: 'Key-value mode', name: 'kv', help: 'This affects only the key-value API, and you cannot change it later.',
+  options: [{ value: 'siblings', label: 'siblings: always writable, keeps concurrent values' }, { value: 'strong', label: 'strong: one value per key, with compare-and-swap' }] };
+const NO_OWNER = '(none)';
+
+/** The settings that follow the creation of a bucket, each with its command. */
+function furtherSteps({ name: typed, versioning, lock, quota: most }) {
+  const name = typed || 'NAME';
+  const put = (resource, root, content) => () => call('PUT', { bucket: name, query: { [resource]: '' }, root, content });
+  return [
+    most && { what: 'quota', line: sh`quorate bucket set ${name} --quota ${most}`, run: () => admin('PATCH', `buckets/${name}`, { max_bytes: parseBytes(most) }) },
+    (versioning || lock) && { what: 'versioning', line: sh`aws s3api put-bucket-versioning --bucket ${name} --versioning-configuration Status=Enabled`,
+      run: put('versioning', 'VersioningConfiguration', { Status: 'Enabled' }) },
+    lock && { what: 'Object Lock', line: sh`aws s3api put-object-lock-configuration --bucket ${name} --object-lock-configuration ObjectLockEnabled=Enabled`,
+      run: put('object-lock', 'ObjectLockConfiguration', { ObjectLockEnabled: 'Enabled' }) },
+  ].filter(Boolean);
+}
+
+const askToCreate = (fields, line, create) => ask({
+  title: 'Create bucket', action: 'Create', fields,
+  line: (values) => [line({ ...values, name: values.name || 'NAME' }), ...furtherSteps(values).map((step) => step.line)].join('\n'),
+  run: async (values) => {
+    await create(values);
+    const failed = [];
+    for (const { what, run } of furtherSteps(values)) await run().catch((error) => failed.push(`${what} (${error.message})`));
+    if (failed.length) tell('Bucket created with missing settings', problem({ message: `the bucket was created, but without ${failed.join(' and ')}`, next: 'complete its configuration on the Settings tab' }));
+    return { name: values.name, isComplete: !failed.length };
+  },
+});
 
 async function createAsOperator() {
   const [keys, status] = await Promise.all([admin('GET', 'keys'), lastStatus()]);
   const owners = keys.map((key) => ({ value: key.access_key_id, label: `${key.name} (${key.access_key_id})` }));
-  return ask({
-    title: 'Create bucket', action: 'Create',
-    fields: [NAME,
-      { label: 'Owner', name: 'owner', options: [...owners, { value: '', label: 'None (access requires a grant)' }] },
-      { label: 'Consistency level', name: 'level', options: LEVELS, value: status.default_level, help: 'If you are not sure, choose strong.' },
-      { label: 'Replication factor', name: 'n', type: 'number', min: 1, max: 16, value: 3, required: true, help: 'You cannot change this after the bucket is created.' }],
-    line: ({ name, owner, level, n }) => sh`quorate bucket create ${name || 'NAME'} --level ${level} --n ${n} ${owner ? ['--owner', owner] : []}`,
-    run: async ({ name, owner, level, n }) => (await admin('POST', 'buckets', { name, level, n: Number(n), owner: owner || null })).name,
+  const fields = [NAME,
+    { label: 'Owner', name: 'owner', required: true, help: 'The owner has full control of the bucket.',
+      options: [{ value: '', label: 'Choose an access key' }, ...owners, { value: NO_OWNER, label: 'None (access requires a grant)' }] },
+    { label: 'Consistency level', name: 'level', options: LEVELS, value: status.default_level, help: 'If you are not sure, choose strong.' },
+    { label: 'Replication factor', name: 'n', type: 'number', min: 1, max: 16, value: 3, required: true, help: 'You cannot change this after the bucket is created.' },
+    { label: 'Quota', name: 'quota', placeholder: 'No limit, or a size such as 100GiB' }, KV_MODE, ...OPTIONS];
+  const line = ({ name, owner, level, n, kv }) => sh`quorate bucket create ${name} --level ${level} --n ${n} ${[owner !== NO_OWNER && ['--owner', owner || 'KEYID'], kv === 'strong' && ['--kv', kv]]}`;
+  return askToCreate(fields, line, ({ name, owner, level, n, kv, quota: most, versioning, lock }) => {
+    if (most) parseBytes(most);
+    if ((versioning || lock) && (level !== 'strong' || owner === NO_OWNER)) throw new Error('versioning and Object Lock require an owner and the consistency level strong');
+    return admin('POST', 'buckets', { name, level, n: Number(n), kv, owner: owner === NO_OWNER ? null : owner });
   });
 }
 
-const createAsOwner = () => ask({
-  title: 'Create bucket', action: 'Create', fields: [NAME],
-  line: ({ name }) => sh`aws s3 mb ${`s3://${name || 'NAME'}`}`,
-  run: async ({ name }) => {
+const createAsOwner = () => askToCreate([NAME, KV_MODE, ...OPTIONS],
+  ({ name, kv }) => (kv === 'strong' ? sh`quorate kv create-bucket ${name} --kv strong` : sh`aws s3 mb ${`s3://${name}`}`),
+  async ({ name, kv, versioning, lock }) => {
     // With a slash it would name an object, and put an empty one there.
     if (!/^[a-z0-9][a-z0-9.-]*$/.test(name)) throw new Error(`'${name}' is not a valid bucket name: use only lowercase letters, numbers, periods and hyphens`);
-    await request('PUT', { bucket: name });
-    return name;
-  },
-});
+    // S3 accepts the creation of a bucket that the caller already owns, and the further steps would then change that bucket.
+    if ((await own('GET', 'buckets')).some((it) => it.name === name)) throw new Error(`a bucket named '${name}' already exists`);
+    await request('PUT', { bucket: name, headers: { ...(kv === 'strong' && { 'x-quorate-kv': kv }), ...((versioning || lock) && { 'x-quorate-level': 'strong' }) } });
+  });
 
-async function create() {
+async function create(page) {
   const made = await (session.is_operator ? createAsOperator() : createAsOwner()).catch((error) => toast(error.message, 'bad'));
-  if (made) location.hash = to('objects', { bucket: made.result });
+  if (made?.result.isComplete) location.hash = to('objects', { bucket: made.result.name });
+  else if (made) page.reload();
 }
 
 function access(bucket) {
@@ -50,23 +86,51 @@ function access(bucket) {
   return bucket.rights.includes('owner') ? 'full control' : bucket.rights.join(', ');
 }
 
-function listing(buckets) {
+/** Formats one amount of a bucket's usage, which is undefined while it is being counted and null if it is unknown. */
+function amount(usage, format) {
+  if (!usage) return usage === null ? NONE : '…';
+  if (usage.is_complete) return format(usage.holds);
+  return h('span', { title: 'Some nodes did not respond, so the count is incomplete.' }, usage.holds.objects ? `≥ ${format(usage.holds)}` : 'unknown');
+}
+
+function listing(buckets, usage) {
   if (!buckets.length) return empty('No buckets match your search.');
+  const limits = (it) => [quota(it.quota), rateLimits(it.rate_limits)].filter((text) => text !== 'none').join(', ') || 'none';
   return [table('Buckets', [
-    { title: 'Bucket', kind: 'name long', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
-    { title: 'Consistency level', cell: (it) => it.level },
-    { title: 'Replication factor', kind: 'number wide-only', cell: replicaCount },
+    { title: 'Bucket', kind: 'name prose roomy', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
+    { title: 'Objects', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => count(holds.objects)) },
+    { title: 'Size', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => bytes(holds.bytes)) },
+    { title: 'Consistency level', kind: 'wide-only', cell: (it) => it.level },
+    { title: 'Replicas', kind: 'number wide-only', cell: replicaCount },
     { title: session.is_operator ? 'Accessed as' : 'Permissions', kind: 'wide-only', cell: access },
-    { title: 'Quota', kind: 'wide-only', cell: (it) => quota(it.quota) },
-    { title: 'Rate limits', kind: 'prose wide-only', cell: (it) => rateLimits(it.rate_limits) },
+    { title: 'Limits', kind: 'prose wide-only', cell: limits },
     { title: 'Created', kind: 'number wide-only', cell: (it) => moment(it.created_unix_ms) },
   ], buckets.slice(0, SHOWN_MAX)), buckets.length > SHOWN_MAX && note(`Showing the first ${SHOWN_MAX} of ${count(buckets.length)} buckets.`)];
 }
 
 export async function show(page) {
   const buckets = (await own('GET', 'buckets')).sort((a, b) => (a.name < b.name ? -1 : 1));
-  const shown = h('div', null, buckets.length ? listing(buckets) : empty('No buckets', note('Create a bucket to start storing objects.')));
-  const filter = buckets.length > 10 && field({ label: 'Find buckets by name', type: 'search', oninput: ({ target }) => fill(shown, listing(buckets.filter((it) => it.name.includes(target.value)))) });
-  fill(page.root, heading('Buckets', button('Create bucket', create, { class: 'primary' })),
+  const [shown, usage] = [h('div'), new Map()];
+  let [find, isCounting] = [page.parameters.find ?? '', false];
+  const matching = () => buckets.filter((it) => it.name.includes(find));
+  // Counting can be slow, so the list appears first and receives the usage of a few buckets at a time.
+  const draw = async () => {
+    update(shown, buckets.length ? listing(matching(), usage) : empty('No buckets', note('Create a bucket to start storing objects.')));
+    const names = matching().slice(0, SHOWN_MAX).map((it) => it.name).filter((name) => !usage.has(name)).slice(0, COUNTED_AT_ONCE);
+    if (isCounting || !names.length || page.signal.aborted) return;
+    isCounting = true;
+    const counts = new Map(Object.entries(await own('POST', 'usage', names).catch(() => ({}))));
+    names.forEach((name) => usage.set(name, counts.get(name) ?? null));
+    isCounting = false;
+    draw();
+  };
+  const oninput = ({ target }) => {
+    find = target.value;
+    history.replaceState(null, '', to('buckets', { find }));
+    draw();
+  };
+  const filter = (buckets.length > 10 || find) && field({ label: 'Find buckets by name', type: 'search', value: find, oninput });
+  fill(page.root, heading('Buckets', button('Refresh', page.reload), button('Create bucket', () => create(page), { class: 'primary' })),
     card(null, { line: session.is_operator ? 'quorate bucket list' : 'aws s3 ls' }, filter, shown));
+  draw();
 }

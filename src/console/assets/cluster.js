@@ -42,3 +42,18 @@ export function onStatus(signal, listener) {
 
 /** The last status, asked for if none has come yet. */
 export const lastStatus = async () => latest.status ?? admin('GET', 'status');
+
+/** The members that store data and are down. */
+export const downMembers = (status) => status.nodes.filter((node) => ['member', 'leaving'].includes(node.member) && node.capacity && node.liveness !== 'up');
+
+/**
+ * Counts the partitions that are in sync now. A verification stays recent for a while after a replica went down, but that
+ * replica misses every write, so its partitions do not count.
+ */
+export async function countInSync(status) {
+  const down = downMembers(status).map((node) => node.node_id);
+  if (!down.length || !status.redundancy) return status.redundancy?.proven;
+  const { nodes, partitions, ranges } = await admin('GET', 'ring/partitions');
+  const isInSync = ({ owners, proof_seconds: age }) => age != null && age <= status.redundancy.fresh_seconds && !owners.some((place) => down.includes(nodes[place]));
+  return [...partitions, ...ranges].filter(isInSync).length;
+}

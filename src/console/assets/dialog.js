@@ -21,6 +21,8 @@ export function tell(title, ...content) {
  * Asks for `fields`, and calls `run` with their values until that succeeds or the dialog is closed. `line` makes the
  * command of the same values. `run` is also given an element for its progress, and a signal of the dialog's end.
  * Resolves to `{ result }`, or to null if it did not come to an end.
+ * @param {any} options
+ * @returns {Promise<any>}
  */
 export function ask({ title, text, fields = [], line, action, isDangerous, run }) {
   const [same, outcome, closed] = [h('div'), h('div'), new AbortController()];
@@ -29,7 +31,7 @@ export function ask({ title, text, fields = [], line, action, isDangerous, run }
   const inputs = fields.filter(Boolean).map((it, place) => field({ autofocus: place === 0, ...it }));
   const form = h('form', null, typeof text === 'string' ? h('p', null, text) : text, inputs, same, outcome,
     actions(cancel, go));
-  form.oninput = () => update(same, command(line(valuesOf(form))));
+  form.oninput = () => update(same, line && command(line(valuesOf(form))));
   form.oninput();
   const dialog = open(title, form);
   return new Promise((resolve) => {
@@ -46,6 +48,7 @@ export function ask({ title, text, fields = [], line, action, isDangerous, run }
         dialog.close();
       } catch (error) {
         fill(outcome, problem(error));
+        outcome.scrollIntoView({ block: 'center' });
         go.disabled = false;
       }
     };

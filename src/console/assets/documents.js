@@ -1,13 +1,17 @@
 // The settings of a bucket. Each is a document, in the form that the AWS CLI takes, and a form for its usual parts.
 //
 // A field names its place in the document by a `path`; what no field names stays as it is. A setting with `each` has a
-// list of rules there, and its fields are those of one rule.
+// list of rules there, and its fields are those of one rule. A `warning` makes the user confirm a change; it is a text, or
+// a function that returns one for the changes that are risky.
 
+import { isForEveryone } from './access.js';
 import { admin } from './api.js';
 import { CLASSES, LEVELS } from './bucket.js';
 import { sh } from './commands.js';
 import { exactBytes, parseBytes } from './format.js';
+import { notificationSetting } from './notifications.js';
 import { rateLimitSetting } from './rate-limits.js';
+import { replicationSetting } from './replication.js';
 import { call, request } from './s3.js';
 
 const absent = (error) => (error.status === 404 && error.code !== 'NoSuchBucket' && error.code !== 'NOT_FOUND' ? null : Promise.reject(error));
@@ -19,7 +23,7 @@ function ofS3({ resource, root, put, flag, remove }) {
   return {
     load: (bucket) => call('GET', at(bucket)).catch(absent),
     save: (bucket, content) => call('PUT', { ...at(bucket), root, content }),
-    line: (bucket, content) => sh`aws s3api ${put} --bucket ${bucket.name} ${flag} ${JSON.stringify(content)}`,
+    line: (bucket, content) => sh`aws s3api ${put} --bucket ${bucket.name} ${[flag]} ${JSON.stringify(content)}`,
     remove: remove && ((bucket) => request('DELETE', at(bucket))),
     removeLine: (bucket) => sh`aws s3api ${remove} --bucket ${bucket.name}`,
   };
@@ -27,12 +31,26 @@ function ofS3({ resource, root, put, flag, remove }) {
 
 const patch = (bucket, change) => admin('PATCH', `buckets/${bucket.name}`, change);
 
+const WEAKEST_FIRST = ['eventual', 'quorum', 'strict', 'all', 'strong'];
+
+function levelWarning({ name, level: now }, { level: wanted }) {
+  const [from, until] = [now, wanted].map((it) => WEAKEST_FIRST.indexOf(it));
+  // Explicit quorums such as r=1,w=2 have no rank.
+  if (wanted === now || wanted === 'strong' || (from >= 0 && until > from)) return null;
+  return [`Changing ${name} from ${now} to ${wanted} ${from < 0 || until < 0 ? 'can weaken' : 'weakens'} its guarantees.`,
+    now === 'strong' && 'Conditional writes will stop working, and one of two concurrent writes to a key can be lost.',
+    until <= 1 && 'Reads can return outdated data.',
+    wanted === 'eventual' && 'A write is acknowledged when one node has stored it, so the loss of that node can lose the write.',
+    now === 'all' && 'A write is acknowledged before every replica has stored it.'].filter(Boolean).join(' ');
+}
+
 const level = {
   title: 'Consistency and storage class', isForOperators: true,
   about: 'The consistency level sets how many replicas must respond to a request. The default storage class applies to large objects that are uploaded without a storage class.',
   fields: (now) => [
     { label: 'Consistency level', path: 'level', options: LEVELS.some((it) => it.value === now.level) ? LEVELS : [...LEVELS, now.level] },
     { label: 'Storage class', path: 'class', options: CLASSES }],
+  warning: levelWarning,
   load: async (bucket) => ({ level: bucket.level, class: bucket.class }),
   save: (bucket, wanted) => patch(bucket, Object.fromEntries(Object.entries(wanted).filter(([name, value]) => value !== bucket[name]))),
   line: (bucket, wanted) => sh`quorate bucket set ${bucket.name} --level ${wanted.level} --class ${wanted.class}`,
@@ -41,6 +59,8 @@ const level = {
 const quota = {
   title: 'Quota', isForOperators: true, about: 'Writes that exceed the quota are rejected. Each object version counts as an object. Leave a field empty for no limit.',
   fields: () => [{ label: 'Maximum size', path: 'max_bytes', placeholder: '100GiB' }, { label: 'Maximum objects', path: 'max_objects', kind: 'number' }],
+  warning: ({ holds }, { max_bytes: most, max_objects: objects }) => (holds?.bytes > (parseBytes(most ?? 0) || Infinity) || holds?.objects > (objects || Infinity))
+    && 'The bucket already exceeds this quota, so all new writes will be rejected.',
   load: async ({ quota: { bytes, objects } }) => ({ max_bytes: bytes ? exactBytes(bytes) : undefined, max_objects: objects ?? undefined }),
   save: (bucket, wanted) => patch(bucket, { ...wanted, max_bytes: parseBytes(wanted.max_bytes ?? 0), max_objects: wanted.max_objects ?? 0 }),
   line: (bucket, wanted) => sh`quorate bucket set ${bucket.name} --quota ${wanted.max_bytes ?? 'none'} --max-objects ${wanted.max_objects ?? 'none'}`,
@@ -49,6 +69,8 @@ const quota = {
 const versions = {
   title: 'Bucket versioning', about: 'Versioning lets you recover overwritten and deleted objects. After you enable it, you can suspend it but not disable it.',
   ...ofS3({ resource: 'versioning', root: 'VersioningConfiguration', put: 'put-bucket-versioning', flag: '--versioning-configuration' }),
+  warning: (bucket, wanted) => bucket.versioning === 'Enabled' && wanted.Status === 'Suspended'
+    && 'While versioning is suspended, objects that are written and then overwritten or deleted cannot be recovered. Existing versions are retained.',
   fields: (now) => [{ label: 'Versioning', path: 'Status', options: now.Status ? ['Enabled', 'Suspended'] : orNone(['Enabled'], 'Disabled') }],
 };
 
@@ -70,6 +92,12 @@ const policy = {
     return found && { ...found, Statement: [found.Statement].flat() };
   },
   save: (bucket, content) => request('PUT', { bucket: bucket.name, query: { policy: '' }, body: JSON.stringify(content) }),
+  warning: (bucket, { Statement: statements }) => {
+    const open = [statements].flat().filter(isForEveryone);
+    const actions = new Set(open.flatMap((it) => it.Action ?? `all actions except ${it.NotAction}`));
+    return open.length > 0 && `This policy makes ${bucket.name} public. Anyone who can reach the S3 API${open.every((it) => it.Condition) ? ' and meets the conditions' : ''} is allowed ${[...actions].join(', ')} without signing in.`;
+  },
+  removalWarning: 'Access that the policy allows will end, and access that its Deny statements block may become possible.',
   blank: () => ({ Version: '2012-10-17' }),
   each: { list: 'Statement', noun: 'statement', fresh: (bucket) => ({ Effect: 'Allow', Action: ['s3:GetObject'], Resource: [`arn:aws:s3:::${bucket.name}/*`] }) },
   fields: () => [
@@ -78,9 +106,13 @@ const policy = {
     { label: 'Actions', path: 'Action', kind: 'list' }, { label: 'Resources', path: 'Resource', kind: 'list' }],
 };
 
+const UNBLOCKED = 'Without this protection, a policy or an ACL can make the bucket or its objects public. Existing public policies and ACLs may take effect immediately.';
+
 const publicAccess = {
   title: 'Block public access', about: 'These settings prevent the bucket from being made public by accident.',
   ...ofS3({ resource: 'publicAccessBlock', root: 'PublicAccessBlockConfiguration', put: 'put-public-access-block', flag: '--public-access-block-configuration', remove: 'delete-public-access-block' }),
+  warning: (bucket, wanted, stored) => Object.entries(stored ?? {}).some(([name, isBlocked]) => isBlocked && !wanted[name]) && UNBLOCKED,
+  removalWarning: UNBLOCKED,
   fields: () => Object.entries({
     BlockPublicAcls: 'Block new public ACLs', IgnorePublicAcls: 'Ignore existing public ACLs',
     BlockPublicPolicy: 'Block new public bucket policies', RestrictPublicBuckets: 'Block access granted by existing public bucket policies',
@@ -159,6 +191,11 @@ const logging = {
     { label: 'Partition the keys', path: 'LoggingEnabled.TargetObjectKeyFormat.PartitionedPrefix.PartitionDateSource', options: orNone(PARTITIONS, 'no') }],
 };
 
+const replication = {
+  ...ofS3({ resource: 'replication', root: 'ReplicationConfiguration', put: 'put-bucket-replication', flag: '--replication-configuration', remove: 'delete-bucket-replication' }),
+  ...replicationSetting,
+};
+
 const tags = {
   title: 'Tags', about: 'Tags are key-value pairs that help you organize buckets.',
   ...ofS3({ resource: 'tagging', root: 'Tagging', put: 'put-bucket-tagging', flag: '--tagging', remove: 'delete-bucket-tagging' }),
@@ -166,4 +203,4 @@ const tags = {
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],
 };
 
-export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, tags };
+export const SETTINGS = { level, quota, rates: rateLimitSetting, versions, lock, policy, public: publicAccess, cors, website, lifecycle, encryption, logging, notifications: notificationSetting, replication, tags };

@@ -3,7 +3,14 @@
 const SVG = 'http://www.w3.org/2000/svg';
 const handlers = new WeakMap();
 
-const present = (children) => children.flat(Infinity).filter((child) => child || child === 0);
+/** Characters that are invisible or reorder the text around them, such as U+202E. A name could disguise itself with them. */
+export const DECEPTIVE = /[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060\u2066-\u2069\ufeff]/g;
+
+/** Returns `text` with each deceptive character replaced by its code point. All text on a page passes through here. */
+export const revealed = (text) => text.replace(DECEPTIVE, (it) => `⟨U+${it.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}⟩`);
+
+const present = (children) => children.flat(Infinity).filter((child) => child || child === 0)
+  .map((child) => (typeof child === 'string' ? revealed(child) : child));
 
 function dress(element, attributes, children) {
   const own = {};

@@ -42,7 +42,7 @@ class Editor {
   save = button('Save', () => this.store(), { class: 'primary' });
 
   constructor(bucket, setting, stored, saved) {
-    Object.assign(this, { bucket, setting, saved, content: stored ?? setting.blank?.() ?? {} });
+    Object.assign(this, { bucket, setting, saved, stored: structuredClone(stored), content: stored ?? setting.blank?.() ?? {} });
     this.drawForm();
     this.writeText();
   }
@@ -108,8 +108,9 @@ class Editor {
     this.save.disabled = true;
     try {
       const line = () => setting.line(bucket, content);
-      if (!setting.warning) await run();
-      else if (!await ask({ title: setting.title, text: setting.warning, action: 'Save', isDangerous: true, line, run })) return undefined;
+      const warning = typeof setting.warning === 'function' ? setting.warning(bucket, content, this.stored) : setting.warning;
+      if (!warning) await run();
+      else if (!await ask({ title: setting.title, text: warning, action: 'Save', isDangerous: true, line, run })) return undefined;
       toast(`${setting.title} saved`);
       return this.saved();
     } catch (error) {
@@ -122,7 +123,7 @@ class Editor {
   async remove() {
     const { bucket, setting } = this;
     const removed = await ask({
-      title: `${setting.title}: remove configuration`, action: 'Remove', isDangerous: true,
+      title: `${setting.title}: remove configuration`, text: setting.removalWarning, action: 'Remove', isDangerous: true,
       line: () => setting.removeLine(bucket), run: () => setting.remove(bucket),
     });
     if (removed) this.saved();

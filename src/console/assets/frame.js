@@ -2,22 +2,22 @@
 
 import { session, signOut } from './api.js';
 import { HEALTH, onStatus, watchCluster } from './cluster.js';
-import { fill, h, update } from './dom.js';
-import { PAGES, current, to } from './routes.js';
+import { fill, h, revealed, update } from './dom.js';
+import { PAGES, SECTIONS, current, to } from './routes.js';
 import { showTemporaryCredentials } from './temporary-credentials.js';
 import { tray } from './uploads.js';
 import { badge, button, empty, heading, problem } from './widgets.js';
 
 const THEME = 'quorate.theme';
 
-/** What a page is given. It draws into `root`; `signal` tells when it is left. */
+/** What a page is given. It draws into `root`, and may set `scrollY`; `signal` tells when it is left. */
 class Page {
-  constructor(parameters, signal, reload) {
-    Object.assign(this, { parameters, signal, reload, root: h('div.page'), trouble: h('div') });
+  constructor(parameters, signal, reload, cameFrom) {
+    Object.assign(this, { parameters, signal, reload, cameFrom, root: h('div.page'), trouble: h('div') });
   }
 
   title(text) {
-    if (!this.signal.aborted) document.title = `${text} · Quorate`;
+    if (!this.signal.aborted) document.title = `${revealed(text)} · Quorate`;
   }
 
   /** Calls `step` now, and again and again while the page is seen. Returns what calls it out of turn. */
@@ -60,9 +60,14 @@ function healthSign(signal) {
 
 const isAllowed = (page) => session.is_operator || !page.isForOperators;
 
+const menuEntries = () => Object.keys(PAGES).filter((name) => PAGES[name].menu && isAllowed(PAGES[name]));
+
 function menu(chosen) {
-  const entries = Object.entries(PAGES).filter(([, page]) => page.menu && isAllowed(page));
-  return entries.map(([name, page]) => h('a', { href: to(name), 'aria-current': name === chosen && 'page' }, page.menu));
+  const titles = Object.keys(SECTIONS);
+  const sections = Object.groupBy(menuEntries(), (name) => titles.find((title) => SECTIONS[title].includes(name)) ?? titles.at(-1));
+  const link = (name) => h('a', { href: to(name), 'aria-current': name === chosen && 'page' }, PAGES[name].menu);
+  return titles.filter((title) => sections[title]).map((title) => h('div', { role: 'group', 'aria-label': title },
+    h('span.section', { 'aria-hidden': 'true' }, title), sections[title].map(link)));
 }
 
 async function draw(page, known) {
@@ -82,33 +87,38 @@ async function draw(page, known) {
 /** Shows the frame and its pages until `signal` tells that the session has ended. */
 export function show(signal) {
   const [nav, main] = [h('nav', { 'aria-label': 'Pages' }), h('main')];
-  let left;
+  // On a narrow screen, this button shows the menu.
+  const toggle = button('Menu', () => expand(toggle.ariaExpanded !== 'true'), { class: 'toggle', 'aria-expanded': 'false' });
+  const expand = (isExpanded) => { toggle.ariaExpanded = String(isExpanded); };
+  nav.onclick = ({ target }) => target.closest('a') && expand(false);
+  let [left, shown] = [];
   const route = async () => {
     left?.abort();
     left = new AbortController();
     const { name: named, parameters } = current();
     const name = named || (session.is_operator ? 'cluster' : 'buckets');
     const known = Object.hasOwn(PAGES, name) ? PAGES[name] : null;
-    const page = new Page(parameters, AbortSignal.any([left.signal, signal]), route);
+    const page = new Page(parameters, AbortSignal.any([left.signal, signal]), route, shown);
+    shown = name;
     update(nav, menu(known?.under ?? name));
     main.setAttribute('aria-busy', 'true');
     await draw(page, known);
     if (page.signal.aborted) return;
     main.removeAttribute('aria-busy');
     fill(main, page.trouble, page.root);
-    scrollTo(0, 0);
+    scrollTo(0, page.scrollY ?? 0);
     main.querySelector('h1')?.focus({ preventScroll: true });
   };
   if (localStorage.getItem(THEME)) document.documentElement.dataset.theme = localStorage.getItem(THEME);
-  const who = h('div.who', null, session.is_operator && healthSign(signal),
-    h('span.note.wide-only', null, session.name ?? 'operator'),
+  const who = h('div.who', null, h('span.note', null, session.name ?? 'operator'),
     session.is_temporary && button('Temporary credentials', showTemporaryCredentials, { class: 'quiet' }),
     button('◐', switchTheme, { class: 'quiet', 'aria-label': 'Switch between light and dark theme', title: 'Switch theme' }),
     button('Sign out', leave, { class: 'quiet' }));
   const brand = h('a.brand', { href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Quorate');
-  fill(document.body, h('header', null, brand, nav, who), main, tray(), h('div.toasts', { role: 'status' }));
+  fill(document.body, h('header', { class: menuEntries().length > 1 && 'sidebar' }, brand, session.is_operator && healthSign(signal), toggle, nav, who), main, tray(), h('div.toasts', { role: 'status' }));
   addEventListener('hashchange', () => {
     document.querySelectorAll('dialog').forEach((dialog) => dialog.close());
+    expand(false);
     route();
   }, { signal });
   // A file that is dropped beside its place would replace the page.

@@ -1,41 +1,20 @@
 // One object: what is said of it, a preview, its versions and copies, and what can be done with it.
 
-import { own, session } from './api.js';
-import { crumbs, loadBucket, may } from './bucket.js';
-import { endpoint, keepEndpoint, s3Url, sh } from './commands.js';
+import { session } from './api.js';
+import { crumbsTo, loadBucket, may } from './bucket.js';
+import { sh } from './commands.js';
 import { copiesCard } from './copies.js';
 import { askToDelete } from './deletion.js';
-import { ask, tell } from './dialog.js';
+import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
 import { bytes, count, moment } from './format.js';
+import { editLegalHold, editRetention, editTags, save, share } from './object-actions.js';
 import { preview } from './preview.js';
-import { to } from './routes.js';
-import { call, download, list, request } from './s3.js';
-import { actions, badge, button, card, empty, facts, heading, note, pasteable, problem, table, toast } from './widgets.js';
+import { backTo, to } from './routes.js';
+import { call, list, request } from './s3.js';
+import { actions, badge, button, card, empty, facts, heading, note, problem, table, toast } from './widgets.js';
 
 const VERSIONS_MAX = 100;
-const LIVES = [['1 hour', 3600], ['5 minutes', 300], ['1 day', 86400], ['7 days', 604800]].map(([label, value]) => ({ label, value }));
-
-const save = (object) => download(object).catch((error) => toast(error.message, 'bad'));
-
-async function share({ bucket, key, version }) {
-  const made = await ask({
-    title: 'Share with a presigned URL', action: 'Create presigned URL',
-    text: 'Anyone with the presigned URL can read this object until the URL expires. To revoke the URL earlier, rotate or delete the access key that signed it.',
-    fields: [{ label: 'Expires after', name: 'seconds', options: LIVES },
-      { label: 'S3 endpoint', name: 'at', type: 'url', required: true, value: endpoint(), help: 'The address that recipients use to reach the S3 API.' }],
-    line: ({ seconds, at }) => (version ? sh`mc share download --expire ${`${seconds}s`} --version-id ${version} ${`quorate/${bucket}/${key}`}`
-      : sh`aws --endpoint-url ${at} s3 presign ${s3Url(bucket, key)} --expires-in ${seconds}`),
-    run: async ({ seconds, at }) => {
-      // As browsers will name it, which is what is signed: in lower case, without a usual port.
-      const { origin } = new URL(at);
-      const { url } = await own('POST', 'links', { bucket, key, version, share: { endpoint: origin, seconds: Number(seconds) } });
-      keepEndpoint(origin);
-      return { url, until: Date.now() + seconds * 1000 };
-    },
-  });
-  if (made) tell('Presigned URL', pasteable(made.result.url), note(`The URL expires at ${moment(made.result.until)}.`));
-}
 
 /** A copy is encrypted as its request says, not as its source is: these headers say it, and these flags. */
 const ENCRYPTION = [['x-amz-server-side-encryption', '--server-side-encryption'], ['x-amz-server-side-encryption-aws-kms-key-id', '--ssekms-key-id']];
@@ -59,8 +38,9 @@ async function restore(bucket, { key, version, class: kept }) {
 /** Headers come as one character for each byte, and writers mostly mean UTF-8. */
 const utf8 = (text) => new TextDecoder().decode(Uint8Array.from(text, (character) => character.charCodeAt(0)));
 
-function detailsCard({ bucket, key, version }, headers, tags) {
+function detailsCard({ bucket, key, version }, headers, tags, edit) {
   const get = (name) => headers.get(name) && utf8(headers.get(name));
+  const editable = (value, control) => (control ? [value || 'none', ' ', control] : value);
   const size = Number(get('content-length'));
   const metadata = [...headers.keys()].filter((name) => name.startsWith('x-amz-meta-')).map((name) => [name, get(name)]);
   const line = sh`aws s3api get-object --bucket ${bucket} --key ${key} ${version ? ['--version-id', version] : []} ${`./${key.split('/').at(-1) || 'object'}`}`;
@@ -75,10 +55,10 @@ function detailsCard({ bucket, key, version }, headers, tags) {
     'Version ID': get('x-amz-version-id'),
     'Storage class': get('x-amz-storage-class') ?? 'STANDARD',
     Encryption: get('x-amz-server-side-encryption'),
-    Retention: get('x-amz-object-lock-mode') && `${get('x-amz-object-lock-mode')} until ${moment(get('x-amz-object-lock-retain-until-date'))}`,
-    'Legal hold': get('x-amz-object-lock-legal-hold'),
+    Retention: editable(get('x-amz-object-lock-mode') && `${get('x-amz-object-lock-mode')} until ${moment(get('x-amz-object-lock-retain-until-date'))}`, edit.retention),
+    'Legal hold': editable(get('x-amz-object-lock-legal-hold'), edit.hold),
     Expiration: get('x-amz-expiration'),
-    Tags: tags.length > 0 && h('span.badges', null, tags.map((tag) => h('span.tag', null, `${tag.Key} = ${tag.Value}`))),
+    Tags: !tags ? 'cannot be read' : editable(tags.length > 0 && h('span.badges', null, tags.map((tag) => h('span.tag', null, `${tag.Key} = ${tag.Value}`))), edit.tags),
     ...Object.fromEntries(metadata),
   }));
 }
@@ -88,7 +68,7 @@ async function versionsCard(bucket, key, changed) {
   const versions = page.objects.filter((it) => it.key === key);
   const does = (label, act) => button(label, async () => (await act()) && changed(), { class: 'quiet' });
   const offers = (it) => may(bucket, 'write') && actions(!it.isMarker && !it.isLatest && does('Restore', () => restore(bucket.name, it)),
-    does(it.isMarker ? 'Remove' : 'Delete', () => askToDelete(bucket, [it], { versions: true })));
+    does(!it.isMarker ? 'Delete' : it.isLatest ? 'Undelete' : 'Remove', () => askToDelete(bucket, [it], { versions: true })));
   const written = (it) => (it.isMarker ? moment(it.modified) : h('a', { href: to('object', { bucket: bucket.name, key, version: it.version }) }, moment(it.modified)));
   return versions.length > 0 && card('Versions', { line: sh`aws s3api list-object-versions --bucket ${bucket.name} --prefix ${key}` }, table('Versions', [
     { title: 'Last modified', cell: (it) => [written(it), ' ', it.isLatest && badge('current', 'info')] },
@@ -117,19 +97,28 @@ export async function show(page) {
   const object = { bucket: name, key, version };
   const target = (query) => ({ bucket: name, key, query: { ...query, versionId: version } });
   const [bucket, head] = await Promise.all([loadBucket(name), request('HEAD', target()).catch((error) => ({ error }))]);
-  const tags = Number(head.headers?.get('x-amz-tagging-count')) ? (await call('GET', target({ tagging: '' })).catch(() => ({}))).TagSet : [];
+  // The count of tags is absent without the permission to read them, so an editor that relied on it could erase tags.
+  const tags = !head.error && await call('GET', target({ tagging: '' })).then((it) => it.TagSet ?? [], () => null);
+  const editor = (label, act) => may(bucket, 'write') && button('Edit', async () => (await act()) && page.reload(), { class: 'quiet', 'aria-label': label });
+  // A lock applies to the version that the page shows, even if the object has been overwritten since.
+  const locked = { ...object, version: head.headers?.get('x-amz-version-id') };
+  const edit = {
+    tags: editor('Edit tags', () => editTags(object, tags)),
+    retention: bucket.is_locked && editor('Edit retention', () => editRetention(locked, head.headers)),
+    hold: bucket.is_locked && editor('Edit legal hold', () => editLegalHold(locked, head.headers)),
+  };
   const folder = key.slice(0, key.lastIndexOf('/') + 1);
   const remove = async () => {
-    if (await askToDelete(bucket, [{ key, version }], { versions: Boolean(version) })) location.hash = to('objects', { bucket: name, prefix: folder });
+    if (await askToDelete(bucket, [{ key, version }], { versions: Boolean(version) })) location.hash = backTo(to('objects', { bucket: name, prefix: folder }));
   };
   const changed = () => (version ? location.assign(to('object', { bucket: name, key })) : page.reload());
   const controls = !head.error && [may(bucket, 'write') && button('Delete', remove), button('Share', () => share(object)),
     button('Download', () => save(object), { class: 'primary' })];
   page.title(key);
-  fill(page.root, crumbs(name, folder), heading(key.slice(folder.length) || key, controls),
+  fill(page.root, crumbsTo('objects', name, key), heading(key.slice(folder.length) || key, controls),
     version && h('p.notice.info', null, 'You are viewing a specific version of this object. ', h('a', { href: to('object', { bucket: name, key }) }, 'View the current version')),
     h('div.columns', null,
       h('div.stack', null, head.error ? card(null, {}, absence(head.error, bucket))
-        : [detailsCard(object, head.headers, tags ?? []), card('Preview', {}, later(preview(target(), head.headers)))]),
-      h('div.stack', null, session.is_operator && !version && later(copiesCard(object)), bucket.versioning && later(versionsCard(bucket, key, changed)))));
+        : detailsCard(object, head.headers, tags, edit), bucket.versioning && later(versionsCard(bucket, key, changed))),
+      h('div.stack', null, !head.error && card('Preview', {}, later(preview(target(), head.headers))), session.is_operator && !version && later(copiesCard(object)))));
 }

@@ -5,26 +5,32 @@ import { s3Url, sh } from './commands.js';
 import { askToDelete } from './deletion.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
-import { bytes, count, moment } from './format.js';
-import { to } from './routes.js';
-import { call, decoded, list, request } from './s3.js';
+import { bytes, counted, moment } from './format.js';
+import { save, share } from './object-actions.js';
+import { recallPlace, rememberPlace, to } from './routes.js';
+import { call, decoded, downloadArchive, list, request } from './s3.js';
 import { droppedFiles, enqueue, isUploading, uploadEvents } from './uploads.js';
-import { actions, badge, button, card, command, empty, field, note, problem, table, toast } from './widgets.js';
+import { actions, badge, button, card, command, empty, field, menuButton, note, pager, problem, table, toast } from './widgets.js';
 
 const PAGE_KEYS = 100;
 const TYPING_MS = 200;
 
 /** One folder's listing, and what is chosen in it. */
 class Listing {
-  element = h('div.stack.tight');
+  element = h('div.stack.tight', { onclick: () => this.remember() });
   /** Where each page began that led to the one that is shown. */
   trail = [null];
   chosen = new Set();
-  start = '';
 
-  constructor(bucket, { prefix, versions }) {
-    Object.assign(this, { bucket, prefix, versions });
-    this.remove = button('Delete', () => this.deleteChosen(), { disabled: true });
+  constructor(bucket, { prefix, versions, start, trail, left }) {
+    Object.assign(this, { bucket, prefix, versions, start, trail, left });
+    this.download = button('Download', () => this.save([...this.chosen]), { disabled: true });
+    this.remove = button('Delete', () => this.delete([...this.chosen]), { disabled: true });
+  }
+
+  remember() {
+    const { bucket, prefix, versions, start, trail, left } = this;
+    if (!left.aborted) rememberPlace('objects', { bucket: bucket.name, prefix, versions, find: start }, trail);
   }
 
   async load(trail = this.trail, focused = null) {
@@ -37,7 +43,8 @@ class Listing {
       const objects = page.objects.filter((it) => versions || it.key !== prefix || it.size > 0);
       Object.assign(this, { trail, next: page.next, rows: [...page.folders.map((key) => ({ key, isFolder: true })), ...objects] });
       this.chosen.clear();
-      fill(this.element, this.rows.length ? this.table() : this.nothing(), this.pager(), command(this.line()));
+      this.remember();
+      fill(this.element, this.rows.length ? this.table() : this.nothing(), pager(trail, page.next, (...place) => this.load(...place)), command(this.line()));
       this.showChosen();
       if (focused) (this.element.querySelector(`.${focused}:enabled`) ?? this.element.querySelector('.scroll'))?.focus();
     } catch (error) {
@@ -69,20 +76,22 @@ class Listing {
       this.showChosen();
     } });
     return table('Objects', [
-      may(this.bucket, 'write') && { title: box('Select all on this page', this.rows), kind: 'choice', cell: (row) => box(`Select ${row.key}`, [row]) },
+      { title: box('Select all on this page', this.rows), kind: 'choice', cell: (row) => box(`Select ${row.key}`, [row]) },
       { title: 'Name', kind: 'long', cell: (row) => this.link(row) },
       { title: 'Size', kind: 'number', cell: (row) => row.size != null && bytes(row.size) },
       { title: 'Storage class', kind: 'wide-only', cell: (row) => row.class },
       { title: 'Last modified', kind: 'number wide-only', cell: (row) => row.modified && moment(row.modified) },
-    ].filter(Boolean), this.rows);
+      { kind: 'row-menu', cell: (row) => this.menu(row) },
+    ], this.rows);
   }
 
-  pager() {
-    const { trail, next } = this;
-    return (next || trail.length > 1) && h('div.pager', null,
-      button('Previous', () => this.load(trail.slice(0, -1), 'previous'), { class: 'previous', disabled: trail.length === 1 }),
-      h('span.note', null, `Page ${count(trail.length)}`),
-      button('Next', () => this.load([...trail, next], 'next'), { class: 'next', disabled: !next }));
+  menu(row) {
+    const items = () => [
+      !row.isMarker && [row.isFolder ? 'Download as ZIP' : 'Download', () => this.save([row])],
+      !row.isMarker && !row.isFolder && ['Share', () => share({ bucket: this.bucket.name, ...row })],
+      may(this.bucket, 'write') && [!row.isMarker ? 'Delete' : row.isLatest ? 'Undelete' : 'Remove', () => this.delete([row])],
+    ];
+    return items().some(Boolean) && menuButton(`Actions for ${row.key}`, items);
   }
 
   showChosen() {
@@ -90,11 +99,22 @@ class Listing {
     this.element.querySelectorAll('tbody input').forEach((box, at) => { box.checked = this.chosen.has(this.rows[at]); });
     const all = this.element.querySelector('thead input');
     if (all) Object.assign(all, { checked: size === this.rows.length, indeterminate: size > 0 && size < this.rows.length });
+    const files = [...this.chosen].filter((row) => !row.isMarker).length;
+    Object.assign(this.download, { disabled: !files, textContent: files ? `Download ${files}` : 'Download' });
     Object.assign(this.remove, { disabled: !size, textContent: size ? `Delete ${size}` : 'Delete' });
   }
 
-  async deleteChosen() {
-    await askToDelete(this.bucket, [...this.chosen], { versions: this.versions });
+  /** Downloads one object as it is, and anything else as a ZIP archive. */
+  async save(rows) {
+    const [bucket, files] = [this.bucket.name, rows.filter((row) => !row.isMarker)];
+    if (files.length === 1 && !files[0].isFolder) return save({ bucket, ...files[0] });
+    toast('Preparing the ZIP archive', 'info');
+    return downloadArchive(bucket, this.prefix, files)
+      .then((objects) => toast(`Downloading ${counted(objects, 'object')} as a ZIP archive`), (error) => toast(error.message, 'bad'));
+  }
+
+  async delete(rows) {
+    await askToDelete(this.bucket, rows, { versions: this.versions });
     // Also after one that was stopped: it may have deleted some.
     this.onchange();
   }
@@ -108,9 +128,10 @@ function toolbar(listing) {
     listing.start = target.value;
     timer = setTimeout(() => listing.load([null]), TYPING_MS);
   };
-  const onchange = () => { location.hash = to('objects', { bucket: bucket.name, prefix, versions: !versions && 'yes' }); };
-  return h('div.toolbar', null, h('input', { type: 'search', 'aria-label': 'Find objects by prefix', placeholder: 'Find objects by prefix', oninput }),
-    bucket.versioning && field({ label: 'Show versions', type: 'checkbox', value: versions, onchange }), may(bucket, 'write') && listing.remove);
+  const onchange = () => { location.hash = to('objects', { bucket: bucket.name, prefix, versions: !versions && 'yes', find: listing.start }); };
+  return h('div.toolbar', null, h('input', { type: 'search', 'aria-label': 'Find objects by prefix', placeholder: 'Find objects by prefix', value: listing.start, oninput }),
+    bucket.versioning && field({ label: 'Show versions', type: 'checkbox', value: versions, onchange }),
+    actions(button('Refresh', () => listing.onchange()), listing.download, may(bucket, 'write') && listing.remove));
 }
 
 async function createFolder(bucket, prefix) {
@@ -144,10 +165,11 @@ async function unfinished(bucket, prefix, changed) {
 /** Takes files that are dropped on the page or chosen, and returns the buttons for it. */
 function acceptFiles(page, bucket, prefix) {
   const take = (files) => enqueue(files.map(({ path, file }) => ({ bucket, key: prefix + path, file })));
-  const chooser = h('input', { type: 'file', multiple: true, hidden: true, onchange: () => {
-    take([...chooser.files].map((file) => ({ path: file.name, file })));
-    chooser.value = '';
-  } });
+  const onchange = ({ target }) => {
+    take([...target.files].map((file) => ({ path: file.webkitRelativePath || file.name, file })));
+    target.value = '';
+  };
+  const [files, folder] = ['multiple', 'webkitdirectory'].map((kind) => h('input', { type: 'file', [kind]: true, hidden: true, onchange }));
   const on = (kind, listener) => addEventListener(kind, listener, { signal: page.signal });
   on('dragover', ({ dataTransfer }) => page.root.classList.toggle('dropping', dataTransfer.types.includes('Files')));
   on('dragleave', () => page.root.classList.remove('dropping'));
@@ -155,13 +177,14 @@ function acceptFiles(page, bucket, prefix) {
     page.root.classList.remove('dropping');
     droppedFiles(dataTransfer).then(take, (error) => toast(`Cannot read the dropped files: ${error.message}`, 'bad'));
   });
-  return [button('Create folder', () => createFolder(bucket.name, prefix)), button('Upload', () => chooser.click(), { class: 'primary' }), chooser];
+  return [button('Create folder', () => createFolder(bucket.name, prefix)), button('Upload folder', () => folder.click()),
+    button('Upload', () => files.click(), { class: 'primary' }), files, folder];
 }
 
 export async function show(page) {
-  const { prefix = '', versions } = page.parameters;
+  const { prefix = '', versions, find = '' } = page.parameters;
   const bucket = await loadBucket(page.parameters.bucket);
-  const [listing, open] = [new Listing(bucket, { prefix, versions }), h('div')];
+  const [listing, open] = [new Listing(bucket, { prefix, versions, start: find, trail: recallPlace(page, 'object'), left: page.signal }), h('div')];
   const head = bucketHeading(bucket, 'objects', may(bucket, 'write') && acceptFiles(page, bucket, prefix));
   if (!may(bucket, 'read')) {
     const why = bucket.rights.length ? empty('You have permission to upload to this bucket, but not to list or read its objects.')

@@ -1,9 +1,9 @@
 // The cluster at a glance: its health and what to do about it, its nodes, and the last hour.
 
 import { admin } from './api.js';
-import { HEALTH, lastStatus, onStatus } from './cluster.js';
+import { HEALTH, countInSync, downMembers, lastStatus, onStatus } from './cluster.js';
 import { fill, h, update } from './dom.js';
-import { NONE, bytes, count, percent, span } from './format.js';
+import { NONE, bytes, count, counted, percent, span } from './format.js';
 import { healingBadges, healingStates, isOut } from './healing.js';
 import { trafficPlots } from './plots.js';
 import { to } from './routes.js';
@@ -18,28 +18,43 @@ function finding({ code, level, summary, next }) {
 
 function health({ health: { level, summary, findings }, next }) {
   const { word, tone } = HEALTH[level];
+  // The summary counts past verifications, which would contradict the tile during an outage.
+  const shown = summary.split(' · ').filter((part) => !part.includes('verified in sync')).join(' · ');
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
-    h('p', null, h('strong', null, word), h('span.note', null, summary)),
+    h('p', null, h('strong', null, word), h('span.note', null, shown)),
     findings.length > 0 && h('ul.findings', null, findings.map(finding)),
     !findings.some((it) => it.next === next) && advice(next));
 }
 
-function figure(label, value, detail, href) {
-  return h('a.card.figure', { href }, h('span.note', null, label), h('strong', null, value), h('span.note', null, detail));
+function figure(label, value, detail, href, tone) {
+  return h('a.card.figure', { href, class: tone }, h('span.note', null, label), h('strong', null, value), h('span.note', null, detail));
 }
 
-function figures({ nodes, redundancy: proofs, layout_version: version, plan }) {
+/** `inSync` is the count for the nodes that are down now, or null until that count has arrived. */
+function syncFigure(status, inSync) {
+  const { redundancy: proofs, without_quorum: { all: { partitions: unavailable } } } = status;
+  const [down, oldest] = [downMembers(status).length, proofs?.oldest_proof_seconds];
+  const detail = unavailable.length ? `${count(unavailable.length)} without a quorum` : down ? `replicas on ${counted(down, 'node')} are down`
+    : oldest == null ? 'some not yet verified' : `oldest verification ${span(oldest)} ago`;
+  return figure('Partitions in sync', proofs ? `${count(down ? inSync : proofs.proven)} of ${count(proofs.partitions)}` : NONE, detail, to('repair'),
+    unavailable.length ? 'bad' : down > 0 && 'warn');
+}
+
+function figures(status, inSync) {
+  const { nodes, layout_version: version, plan, without_quorum: shortfall } = status;
   const members = nodes.filter(isMember);
-  const zones = new Set(members.map((node) => node.zone)).size;
-  const oldest = proofs?.oldest_proof_seconds;
+  const down = members.filter((node) => node.liveness !== 'up');
+  const isFull = members.some((node) => node.disk !== 'ok');
+  const silent = members.filter((node) => node.capacity && node.used == null).length;
   return h('div.figures', null,
-    figure('Nodes up', `${members.filter((node) => node.liveness === 'up').length} of ${members.length}`,
-      `in ${zones} ${zones === 1 ? 'zone' : 'zones'}`, to('ring')),
-    figure('Partitions in sync', proofs ? `${count(proofs.proven)} of ${count(proofs.partitions)}` : NONE,
-      oldest == null ? 'some not yet verified' : `oldest verification ${span(oldest)} ago`, to('repair')),
-    figure('Used', bytes(sum(members, (node) => node.used)), `of ${bytes(sum(members, (node) => node.capacity))}, including replicas`, to('buckets')),
+    figure('Nodes up', `${members.length - down.length} of ${members.length}`,
+      down.length ? `${down.length > 3 ? counted(down.length, 'node') : down.map((node) => node.name).join(', ')} down` : `in ${counted(new Set(members.map((node) => node.zone)).size, 'zone')}`,
+      to('ring'), shortfall.all.partitions.length ? 'bad' : down.length > 0 && 'warn'),
+    syncFigure(status, inSync),
+    figure('Used', bytes(sum(members, (node) => node.used)),
+      silent ? `without ${counted(silent, 'node')} that did not report` : `of ${bytes(sum(members, (node) => node.capacity))}, including replicas`, to('disks'), isFull && 'warn'),
     figure('Layout', version ? `version ${version}` : 'not initialized',
-      plan ? `partitions moved: ${count(plan.done)} of ${count(plan.partitions)}` : 'no rebalance in progress', to('layout')));
+      plan ? `partitions moved: ${count(plan.done)} of ${count(plan.partitions)}` : 'no rebalance in progress', to('layout'), plan && down.length > 0 && 'warn'));
 }
 
 function state(node, healing) {
@@ -79,9 +94,10 @@ export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
   let hints = null;
   let healing = new Map();
+  let inSync = null;
   const draw = ({ status, error }) => {
     // What was healthy when the node last answered is not called so now.
-    update(top, error ? problem(error) : health(status), status && figures(status));
+    update(top, error ? problem(error) : health(status), status && figures(status, inSync));
     update(nodes, status && nodeTable(status.nodes, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
@@ -91,5 +107,9 @@ export async function show(page) {
   // The status tells when the node is silent, so these need not.
   page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
   page.every(5000, () => healingStates().then((states) => { healing = states; }));
+  page.every(2000, async () => {
+    const status = await lastStatus();
+    inSync = downMembers(status).length ? await countInSync(status).catch(() => null) : null;
+  });
   await page.every(5000, () => admin('GET', 'traffic').then(plots.draw, () => {}));
 }

@@ -1,6 +1,7 @@
 // What goes on beside requests: proofs that copies agree, hints for owners that were away, and workers.
 
 import { admin } from './api.js';
+import { countInSync, downMembers, lastStatus } from './cluster.js';
 import { ask } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, bytes, count, counted, span } from './format.js';
@@ -23,11 +24,12 @@ function nodeState(node) {
     : node.rounds_under_way ? badge('repairing', 'info') : badge('idle'), node.purge_blocked && ` Tombstone purging is blocked: ${node.purge_blocked}`];
 }
 
-function proofsCard({ redundancy: proofs, interval_seconds: interval, run, nodes, silent }, does) {
+function proofsCard({ redundancy: proofs, interval_seconds: interval, run, nodes, silent }, does, inSync) {
   const controls = [does(nodes.some((node) => node.paused) ? 'resume' : 'pause'), does('start', 'primary')];
   return card('Anti-entropy repair', { controls, line: 'quorate repair status' },
-    h('p', null, h('strong', null, `${count(proofs.proven)} of ${counted(proofs.partitions, 'partition')}`), ' recently verified as complete and in sync on all replicas.'),
-    bar(proofs.proven, proofs.partitions, 'Partitions in sync'),
+    h('p', null, h('strong', null, `${count(inSync ?? proofs.proven)} of ${counted(proofs.partitions, 'partition')}`), ' recently verified as complete and in sync on all replicas.'),
+    inSync != null && h('p.notice.warn', null, 'Partitions with a replica that is down are not counted, because that replica misses new writes.'),
+    bar(inSync ?? proofs.proven, proofs.partitions, 'Partitions in sync'),
     note(`Each partition is verified every ${span(interval)}.`, proofs.oldest_proof_seconds != null && ` The oldest verification is ${span(proofs.oldest_proof_seconds)} old.`,
       run && ` The repair that started ${span(run.elapsed_seconds)} ago has verified ${counted(run.done, 'partition')}.`),
     proofs.rows_missing > 0 && h('p.notice.warn', null, `Some replicas are missing the data of ${counted(proofs.rows_missing, 'row')}.`),
@@ -78,6 +80,7 @@ export async function show(page) {
   fill(page.root, heading('Repair'), content);
   const refresh = await page.every(2000, async () => {
     const [repair, hints, workers] = await Promise.all(['repair', 'hints', 'workers'].map((path) => admin('GET', path)));
-    update(content, proofsCard(repair, does), repair.unproven.length > 0 && unprovenCard(repair), hintsCard(hints), workersCard(workers));
+    const status = await lastStatus();
+    update(content, proofsCard(repair, does, downMembers(status).length ? await countInSync(status) : null), repair.unproven.length > 0 && unprovenCard(repair), hintsCard(hints), workersCard(workers));
   });
 }

@@ -47,15 +47,16 @@ export function lanes(nodes, partitions, chosenNode) {
   const isByNode = nodes.length <= LANES_MAX;
   const width = (OUTER - INNER) / Math.max(3, isByNode ? nodes.length : 0);
   const radius = (node, rank) => OUTER - ((isByNode ? node.place : rank) + 0.5) * width;
-  const style = (node, role) => `${colourOf(node.place)} ${role}${chosenNode && chosenNode !== node.node_id ? ' faint' : ''}`;
+  const style = (node, role) => `${node.liveness === 'up' ? colourOf(node.place) : 'down'} ${role}${chosenNode && chosenNode !== node.node_id ? ' faint' : ''}`;
   const [owned, rim] = [new Strokes(), new Strokes()];
   partitions.forEach(({ owners, coming, tone }, number) => {
     owners.forEach((node, rank) => owned.add(style(node, rank && isByNode ? 'owner' : 'first'), radius(node, rank), number));
     if (isByNode) coming.forEach((node) => owned.add(style(node, 'coming'), radius(node), number));
     rim.add(`rim ${tone}`, RIM, number);
   });
-  const track = (node) => svg('circle', { class: 'track', r: radius(node), 'stroke-width': width - 3 });
-  return [isByNode && nodes.map(track), owned.paths(partitions.length, width - 3), rim.paths(partitions.length, 5)];
+  const track = (node) => svg('circle', { class: node.liveness === 'up' ? 'track' : 'track down', r: radius(node), 'stroke-width': width - 3 });
+  const cross = (node) => node.liveness !== 'up' && svg('circle', { class: 'struck', r: radius(node) });
+  return [isByNode && nodes.map(track), owned.paths(partitions.length, width - 3), isByNode && nodes.map(cross), rim.paths(partitions.length, 5)];
 }
 
 /** What points at a partition, and the words in the middle. */

@@ -30,7 +30,7 @@ async function survey() {
   return { ring, nodes, numbers, byNumber, ranges: report.ranges.length, partitions: partitions.slice(0, report.partitions.length) };
 }
 
-const swatch = (node) => h('span.swatch', { class: colourOf(node.place) });
+const swatch = (node) => h('span.swatch', { class: node.liveness === 'up' ? colourOf(node.place) : 'down' });
 const names = (nodes) => nodes.length > 0 && h('span.badges', null, nodes.map((node) =>
   h('span', null, swatch(node), node.name, node.liveness !== 'up' && [' ', badge('down', 'bad')])));
 
@@ -50,6 +50,7 @@ function legend({ nodes }) {
   const rim = (tone, text) => h('span', null, h('span.swatch', { class: tone }), text);
   return [
     h('p.note.badges', null, 'Outer ring:', rim('good', 'in sync'), rim('warn', 'not verified, or a replica is down'), rim('bad', 'no quorum')),
+    nodes.some((node) => node.liveness !== 'up') && h('p.notice.warn', null, `Down, and drawn in grey: ${nodes.filter((node) => node.liveness !== 'up').map((node) => node.name).join(', ')}.`),
     note(nodes.length <= LANES_MAX ? 'Each track represents a node. Solid segments mark partitions where it is the first replica, pale segments where it is another replica, and pulsing segments where it is joining.'
       : 'The outer track shows the first replica of each partition. The inner tracks show the other replicas.'),
   ];
@@ -83,7 +84,7 @@ function finder(buckets, { bucket, key }, found) {
 export async function show(page) {
   let [model, buckets] = await Promise.all([survey(), own('GET', 'buckets').catch(() => [])]);
   let [node, number] = [page.parameters.node, null];
-  const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div')];
+  const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div.stack.tight')];
   const numberField = field({ label: 'Partition number', type: 'number', min: 0, placeholder: '0',
     oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
   const mark = () => {

@@ -1,8 +1,8 @@
 // Requests to S3. The node signs them for the session.
 
-import { Failure, own, refusal, send } from './api.js';
+import { Failure, own, refusal, send, session } from './api.js';
 import { crc32 } from './crc32.js';
-import { h } from './dom.js';
+import { DECEPTIVE, h } from './dom.js';
 import { parse, write } from './xml.js';
 
 /** The address of a bucket or object. Slashes are encoded, or the browser would resolve `..` in a key. */
@@ -15,10 +15,18 @@ export function address({ bucket, key, query = {} }) {
 /** The failure that an answer tells, which S3 does in XML and the console in JSON. */
 export function failure(status, text) {
   const told = text.startsWith('<') && parse(text)?.content;
-  return told?.Code ? new Failure(status, told.Code, told.Message || told.Code) : refusal(status, text);
+  return told?.Code ? new Failure(status, told.Code, explanation(told)) : refusal(status, text);
 }
 
-/** The answer if it is a success. */
+/** The message of an S3 error. The node cannot remove the addresses of its peers from errors inside a 200 response. */
+export function explanation({ Code: code, Message: message }) {
+  return !session.is_operator && /InternalError|ServiceUnavailable/.test(code) ? refusal(503, '').message : message || code;
+}
+
+/**
+ * The answer if it is a success.
+ * @type {(method: string, options: any) => Promise<Response>}
+ */
 export async function request(method, { headers, body, signal, ...target }) {
   const answer = await send(address(target), { method, headers, body, signal });
   if (!answer.ok) throw failure(answer.status, await answer.text());
@@ -27,7 +35,10 @@ export async function request(method, { headers, body, signal, ...target }) {
 
 const inBase64 = (sum) => btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (sum >>> shift) & 0xff)));
 
-/** Sends the document `content` under `root`, if there is one, and returns that of the answer. */
+/**
+ * Sends the document `content` under `root`, if there is one, and returns that of the answer.
+ * @type {(method: string, options: any) => Promise<any>}
+ */
 export async function call(method, { root, content, ...options }) {
   const body = root && new TextEncoder().encode(write(root, content));
   // S3 demands a checksum of this one; with others it could be taken for the object's.
@@ -64,8 +75,23 @@ export async function list({ bucket, prefix, delimiter, versions, from, most, si
   };
 }
 
+/** Has the browser save `url` under the last segment of `key`. */
+export function saveAs(url, key) {
+  h('a', { href: url, download: key.split('/').at(-1).replace(DECEPTIVE, '_') }).click();
+}
+
+/** Has the browser save objects and folders of the folder `prefix` as a ZIP archive. Resolves to the number of objects. */
+export async function downloadArchive(bucket, prefix, rows) {
+  const folders = rows.filter((row) => row.isFolder).map((row) => row.key);
+  const base = rows.length === 1 && folders.length ? folders[0] : prefix;
+  const objects = rows.filter((row) => !row.isFolder && !row.isMarker).map(({ key, version }) => ({ key, version }));
+  const archive = await own('POST', 'archives', { bucket, prefix: base, objects, folders });
+  saveAs(archive.url, `${base.split('/').at(-2) || bucket}.zip`);
+  return archive.objects;
+}
+
 /** Has the browser save an object, which streams it to the disk. */
 export async function download({ bucket, key, version }) {
   const { url } = await own('POST', 'links', { bucket, key, version });
-  h('a', { href: url, download: key.split('/').at(-1) }).click();
+  saveAs(url, key);
 }

@@ -1,9 +1,12 @@
-// Runs in the frame without an origin, and shows the text or picture that the page hands it.
+// Runs in the frame without an origin, and shows the text, picture or recording that the page hands it.
 
-addEventListener('message', ({ source, data: { text, data, type, scheme } }) => {
+addEventListener('message', ({ source, data: { text, data, type, player, url, scheme } }) => {
   if (source !== parent) return;
-  const shown = document.createElement(type ? 'img' : 'pre');
-  if (type) {
+  const shown = document.createElement(player ? 'video' : type ? 'img' : 'pre');
+  if (player) {
+    Object.assign(shown, { controls: true, preload: 'metadata', src: url });
+    shown.onerror = () => shown.replaceWith(Object.assign(document.createElement('pre'), { textContent: `This ${player} cannot be played. Reload the page, or download the object.` }));
+  } else if (type) {
     shown.alt = 'Image preview';
     shown.onerror = () => { shown.alt = 'This image cannot be displayed.'; };
     shown.src = URL.createObjectURL(new Blob([data], { type }));

@@ -1,5 +1,6 @@
 // A bucket's settings, and its end.
 
+import { askForAccess } from './access.js';
 import { admin, session } from './api.js';
 import { bucketHeading, loadBucket, may } from './bucket.js';
 import { sh } from './commands.js';
@@ -8,12 +9,12 @@ import { ask } from './dialog.js';
 import { SETTINGS } from './documents.js';
 import { fill, h } from './dom.js';
 import { editorCard } from './editor.js';
-
 import { bytes, counted, moment, quota, replicaCount } from './format.js';
+import { askToDeletePrefix } from './kv.js';
 import { rateLimits } from './rate-limits.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
-import { actions, button, card, facts, note, problem, table } from './widgets.js';
+import { actions, button, card, facts, note, problem, table, toast } from './widgets.js';
 
 /** What cannot be undone is done only by who types the bucket's name. */
 function confirmation(name) {
@@ -28,6 +29,19 @@ async function deleteBucket({ name }) {
     run: () => (session.is_operator ? admin('DELETE', `buckets/${name}`) : request('DELETE', { bucket: name })),
   });
   if (deleted) location.hash = to('buckets');
+}
+
+async function changeOwner({ name }, keys, owner) {
+  const options = keys.filter((key) => key.owner_id !== owner).map((key) => ({ value: key.access_key_id, label: `${key.name} (${key.access_key_id})` }));
+  const done = await ask({
+    title: `Change the owner of ${name}`, action: 'Change owner', isDangerous: true,
+    text: 'The new owner gets full control of the bucket, and the bucket counts toward its quota. The current owner and its users lose their access, unless the bucket policy or an object ACL names them.',
+    fields: [{ label: 'New owner', name: 'key', required: true, options: [{ value: '', label: 'Choose an access key' }, ...options] }],
+    line: ({ key }) => sh`quorate bucket set-owner ${name} ${key || 'KEYID'}`,
+    run: ({ key }) => admin('POST', `buckets/${name}/owner`, { access_key_id: key }),
+  });
+  if (done) toast([`The bucket now belongs to ${done.result.owner_name}`, ...done.result.warnings].join('; '), done.result.warnings.length ? 'warn' : 'good');
+  return done;
 }
 
 /** The failures that the bucket survives now, for each way in which it stores data. */
@@ -51,12 +65,16 @@ function metadataReplicas({ metadata_replicas: now, metadata_replicas_wanted: wa
 const amount = (it) => (it?.objects ? `${bytes(it.bytes)} in ${counted(it.objects, 'object')}` : undefined);
 
 async function generalCard(bucket, changed) {
-  const told = session.is_operator ? await admin('GET', `buckets/${bucket.name}`) : null;
+  const [told, keys] = session.is_operator ? await Promise.all([admin('GET', `buckets/${bucket.name}`), admin('GET', 'keys')]) : [];
+  const does = (label, act) => button(label, () => act().then((done) => done && changed(), (error) => toast(error.message, 'bad')), { class: 'quiet' });
   const everything = [{ key: '', isFolder: true }];
   const empty = () => askToDelete(bucket, everything, { versions: Boolean(bucket.versioning), fields: [confirmation(bucket.name)] }).then(changed);
   return card('General', { line: told && sh`quorate bucket info ${bucket.name}` }, facts({
     Created: moment(bucket.created_unix_ms),
+    Owner: told && [keys.find((key) => key.owner_id === told.owner_id)?.name ?? 'none', ' ', does('Change owner', () => changeOwner(bucket, keys, told.owner_id))],
+    Access: [bucket.is_public ? 'public' : 'private', ' ', may(bucket, 'owner') && does('Change access', () => askForAccess(bucket))],
     'Consistency level': bucket.level,
+    'Key-value mode': bucket.kv,
     Guarantee: told?.label,
     'Replication factor': replicaCount(bucket),
     'Metadata replicas': told?.redundancy && metadataReplicas(told.redundancy),
@@ -71,7 +89,8 @@ async function generalCard(bucket, changed) {
     [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
   }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class, quota and rate limits.'),
-  actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
+  actions(may(bucket, 'read') && may(bucket, 'write') && [button('Empty bucket', empty),
+    button('Delete all key-value entries', () => askToDeletePrefix(bucket.name, '', [confirmation(bucket.name)]).then(changed))],
     (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));
 }
 
@@ -81,6 +100,8 @@ export async function show(page) {
   const [name, setting] = offered.find(([it]) => it === page.parameters.setting) ?? [];
   const link = (it, title) => h('a', { href: to('settings', { bucket: bucket.name, setting: it }), 'aria-current': it === name && 'page' }, title);
   const content = await (setting ? editorCard(bucket, setting, page.reload) : generalCard(bucket, page.reload)).catch(problem);
+  const status = await setting?.status?.(bucket, page.reload).catch(problem);
   fill(page.root, bucketHeading(bucket, 'settings'), h('div.beside', null,
-    h('nav.side', { 'aria-label': 'Settings' }, link(undefined, 'General'), offered.map(([it, { title }]) => link(it, title))), content));
+    h('nav.side', { 'aria-label': 'Settings' }, link(undefined, 'General'), offered.map(([it, { title }]) => link(it, title))),
+    status ? h('div.stack', null, status, content) : content));
 }

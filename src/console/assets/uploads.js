@@ -5,7 +5,7 @@ import { s3Url, sh } from './commands.js';
 import { h, update } from './dom.js';
 import { bytes, count, counted } from './format.js';
 import { BODIES_MAX, Upload } from './upload.js';
-import { actions, bar, button, command } from './widgets.js';
+import { actions, badge, bar, button, command } from './widgets.js';
 
 const DRAW_MS = 250;
 const TELL_MS = 2000;
@@ -16,6 +16,8 @@ const STATES = ['failed', 'exists', 'sending', 'queued', 'done'];
 /** Tells `stored` when objects have arrived: at the end, and now and then before. */
 export const uploadEvents = new EventTarget();
 const element = h('aside.tray', { 'aria-label': 'Uploads', hidden: true });
+/** Whether the list of files is shown; null leaves it to the tray, which shows it only if a file needs a decision. */
+let isExpanded = null;
 let [uploads, running, timer, toldAt, whose] = [[], 0, null, 0, null];
 
 const inState = (...states) => uploads.filter((it) => states.includes(it.state));
@@ -73,15 +75,24 @@ function draw() {
   const shown = STATES.flatMap((state) => inState(state).slice(0, SHOWN_MAX)).slice(0, SHOWN_MAX);
   const quiet = (label, act) => button(label, act, { class: 'quiet' });
   const close = () => {
-    uploads = [];
+    [uploads, isExpanded] = [[], null];
     draw();
   };
+  const showsFiles = isExpanded ?? existing.length + failed.length > 0;
+  const toggle = () => {
+    isExpanded = !showsFiles;
+    clearTimeout(timer);
+    draw();
+  };
+  const total = (amount) => uploads.reduce((sum, upload) => sum + amount(upload), 0);
+  const trouble = shown.find((it) => it.state === 'sending' && it.trouble);
   update(element, h('div.card-head', null, h('h2', { 'aria-live': 'polite' }, `${count(done.length)} of ${counted(uploads.length, 'file')} uploaded`),
-    actions(existing.length > 1 && quiet('Replace all', () => again(existing, { mayReplace: true })),
+    h('div.overall', null, running > 0 && bar(total((it) => it.sent), total((it) => it.file.size), 'All uploads'), trouble && badge('retrying', 'warn')),
+    actions(button(showsFiles ? 'Hide files' : 'Show files', toggle, { class: 'quiet', 'aria-expanded': String(showsFiles) }), existing.length > 1 && quiet('Replace all', () => again(existing, { mayReplace: true })),
       failed.length > 1 && quiet('Retry all', () => again(failed)),
       running ? quiet('Cancel all', () => cancel(uploads.filter((it) => it.state !== 'done'))) : quiet('Close', close))),
-  h('ul', { tabindex: 0, 'aria-label': 'Files' }, shown.map(entry)),
-  shown[0] && command(sh`aws s3 cp ${`./${shown[0].file.name}`} ${s3Url(shown[0].bucket.name, shown[0].key)}`));
+  h('div.stack.tight', { hidden: !showsFiles }, h('ul', { tabindex: 0, 'aria-label': 'Files' }, shown.map(entry)),
+    shown[0] && command(sh`aws s3 cp ${`./${shown[0].file.name}`} ${s3Url(shown[0].bucket.name, shown[0].key)}`)));
 }
 
 /** Uploads each `file` to its `bucket` and `key`. */

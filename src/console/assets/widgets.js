@@ -1,11 +1,14 @@
 // The parts that all pages are made of.
 
-import { h } from './dom.js';
+import { h, revealed } from './dom.js';
 
 let lastId = 0;
 
 export const button = (label, onclick, more = {}) => h('button', { type: 'button', onclick, ...more }, label);
-/** A word with a colour: `good`, `warn`, `bad`, `info`, or none. */
+/**
+ * A word with a colour: `good`, `warn`, `bad`, `info`, or none.
+ * @type {(text: any, tone?: any) => HTMLElement}
+ */
 export const badge = (text, tone) => h('span.badge', { class: tone }, text);
 export const note = (...text) => h('p.note', null, text);
 export const empty = (title, ...more) => h('div.empty', null, h('p.empty-title', null, title), more);
@@ -17,6 +20,7 @@ export function heading(title, ...controls) {
   return h('div.heading', null, h('h1', { tabindex: -1 }, title), actions(controls));
 }
 
+/** @type {(title: any, options?: any, ...content: any[]) => HTMLElement} */
 export function card(title, { controls, line } = {}, ...content) {
   const head = title && h('div.card-head', null, h('h2', null, title), controls && actions(controls));
   return h('section.card', null, head, content, line && command(line));
@@ -40,9 +44,14 @@ export function table(label, columns, rows) {
 
 async function copy({ currentTarget: pressed }) {
   const code = pressed.previousElementSibling;
+  const text = code.dataset.exact ?? code.textContent;
   // Browsers give the clipboard to secure pages only.
-  if (navigator.clipboard) await navigator.clipboard.writeText(code.textContent);
+  if (navigator.clipboard) await navigator.clipboard.writeText(text);
   else {
+    document.addEventListener('copy', (event) => {
+      event.clipboardData.setData('text/plain', text);
+      event.preventDefault();
+    }, { once: true });
     getSelection().selectAllChildren(code);
     document.execCommand('copy');
   }
@@ -51,7 +60,7 @@ async function copy({ currentTarget: pressed }) {
 }
 
 /** Text to paste somewhere else. */
-export const pasteable = (text) => h('div.paste', null, h('code', null, text), button('Copy', copy, { class: 'quiet' }));
+export const pasteable = (text) => h('div.paste', null, h('code', { 'data-exact': revealed(String(text)) !== String(text) && text }, text), button('Copy', copy, { class: 'quiet' }));
 
 /** The command that does the same. */
 export function command(line) {
@@ -72,12 +81,15 @@ function control({ type = 'text', options, value, ...more }) {
     const option = (it) => h('option', { value: it.value ?? it, selected: (it.value ?? it) === value }, it.label ?? it);
     return h('select', more, options.map(option));
   }
-  if (type === 'textarea') return h('textarea', { spellcheck: 'false', ...more }, value);
+  if (type === 'textarea') return h('textarea', { spellcheck: 'false', ...more }, value != null && new Text(value));
   if (type === 'checkbox') return h('input', { type, checked: Boolean(value), ...more });
   return h('input', { type, value, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', ...more });
 }
 
-/** An input with its label and `help`; a choice if it has `options`. All else is the input's attributes. */
+/**
+ * An input with its label and `help`; a choice if it has `options`. All else is the input's attributes.
+ * @param {any} description
+ */
 export function field({ label, help, ...input }) {
   const id = `field-${++lastId}`;
   const parts = [h('label', { for: id }, label), control({ id, 'aria-describedby': help && `${id}-help`, ...input })];
@@ -90,6 +102,33 @@ export function field({ label, help, ...input }) {
 export function valuesOf(form) {
   const named = [...form.elements].filter((input) => input.name);
   return Object.fromEntries(named.map((it) => [it.name, it.type === 'checkbox' ? it.checked : it.value]));
+}
+
+/** A button that opens a menu. `items` returns its entries, each as a label and a function; absent ones are left out. */
+export function menuButton(label, items) {
+  const onclick = ({ currentTarget: opener }) => {
+    const entry = ([text, act]) => button(text, () => {
+      menu.hidePopover();
+      act();
+    });
+    const menu = h('div.menu', { popover: 'auto', role: 'group', 'aria-label': label }, items().filter(Boolean).map(entry));
+    menu.addEventListener('toggle', ({ newState }) => newState === 'closed' && menu.remove());
+    opener.after(menu);
+    menu.showPopover();
+    const { top, bottom, right } = opener.getBoundingClientRect();
+    menu.style.top = `${scrollY + (bottom + menu.offsetHeight > innerHeight ? top - menu.offsetHeight : bottom)}px`;
+    menu.style.left = `${scrollX + Math.max(0, right - menu.offsetWidth)}px`;
+    menu.firstChild.focus({ preventScroll: true });
+  };
+  return button('⋯', onclick, { class: 'quiet more', 'aria-label': revealed(label), title: 'Actions' });
+}
+
+/** The buttons that move through a listing. `trail` has the start of each page so far, and `next` that of the next one. */
+export function pager(trail, next, load) {
+  return (next || trail.length > 1) && h('div.pager', null,
+    button('Previous', () => load(trail.slice(0, -1), 'previous'), { class: 'previous', disabled: trail.length === 1 }),
+    h('span.note', null, `Page ${trail.length}`),
+    button('Next', () => load([...trail, next], 'next'), { class: 'next', disabled: !next }));
 }
 
 /** Tells for a moment that something was done, or went wrong. */

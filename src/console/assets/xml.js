@@ -12,6 +12,7 @@ const LISTS = {
   'CORSRule/AllowedMethod': 'AllowedMethods',
   'CORSRule/AllowedOrigin': 'AllowedOrigins',
   'CORSRule/ExposeHeader': 'ExposeHeaders',
+  'CloudFunctionConfiguration/Event': 'Events',
   'CompleteMultipartUpload/Part': 'Parts',
   'Delete/Object': 'Objects',
   'DeleteResult/Error': 'Errors',
@@ -24,13 +25,20 @@ const LISTS = {
   // One list for both, as their order tells which is newer.
   'ListVersionsResult/DeleteMarker': 'Versions',
   'ListVersionsResult/Version': 'Versions',
+  'NotificationConfiguration/CloudFunctionConfiguration': 'CloudFunctionConfigurations',
+  'NotificationConfiguration/QueueConfiguration': 'QueueConfigurations',
+  'NotificationConfiguration/TopicConfiguration': 'TopicConfigurations',
+  'QueueConfiguration/Event': 'Events',
+  'ReplicationConfiguration/Rule': 'Rules',
   'Rule/NoncurrentVersionTransition': 'NoncurrentVersionTransitions',
   'Rule/Transition': 'Transitions',
+  'S3Key/FilterRule': 'FilterRules',
   'ServerSideEncryptionConfiguration/Rule': 'Rules',
+  'TopicConfiguration/Event': 'Events',
 };
 /** Elements that only wrap a list, and the name of the list's items. */
 const WRAPPED_ITEMS = { RoutingRules: 'RoutingRule', TagSet: 'Tag' };
-const NUMBER = /^(Size|PartNumber|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
+const NUMBER = /^(Size|PartNumber|Priority|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
 const TRUTH = /^(Is\w+|BucketKeyEnabled|ExpiredObjectDeleteMarker|(Block|Ignore|Restrict)Public\w+)$/;
 
 function read(element) {

@@ -21,7 +21,8 @@ use crate::admin::{
 use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
-use crate::catalog::{CatalogError, ReplicaContents};
+use crate::bucket_replication::Replicator;
+use crate::catalog::ReplicaContents;
 use crate::env::{Monotonic, UnixMillis};
 use crate::membership::Liveness;
 use crate::node::peer_readiness::PeerReadiness;
@@ -29,7 +30,7 @@ use crate::node::secrets::Secrets;
 use crate::node::start::Node;
 use crate::registry::Registry;
 use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
-use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId, RegistryError};
+use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
 use crate::replication::Level;
 use crate::ring::PartitionCount;
 use crate::s3::Health;
@@ -61,42 +62,6 @@ pub(in crate::node) struct AdminBackend {
 }
 
 impl AdminBackend {
-    pub(super) fn registry_error(&self, error: RegistryError) -> AdminError {
-        let kind = match error {
-            RegistryError::NoSuchBucket | RegistryError::NoSuchCredential => ErrorKind::NotFound,
-            RegistryError::BucketTaken
-            | RegistryError::BucketOwned
-            | RegistryError::BucketNotEmpty
-            | RegistryError::BucketChanging
-            | RegistryError::CredentialExists => ErrorKind::Conflict,
-            RegistryError::Refused { .. } => ErrorKind::Invalid,
-            RegistryError::Unavailable { .. } => ErrorKind::Unavailable,
-            _ => ErrorKind::Internal,
-        };
-        self.admin_error(kind, &error)
-    }
-
-    pub(super) fn catalog_error(&self, error: CatalogError) -> AdminError {
-        let kind = match error {
-            CatalogError::NoSuchBucket | CatalogError::NoSuchKey => ErrorKind::NotFound,
-            CatalogError::BucketChanging => ErrorKind::Conflict,
-            CatalogError::Refused { .. } | CatalogError::Class(_) => ErrorKind::Invalid,
-            CatalogError::Unavailable { .. } | CatalogError::SlowDown { .. } => {
-                ErrorKind::Unavailable
-            }
-            _ => ErrorKind::Internal,
-        };
-        self.admin_error(kind, &error)
-    }
-
-    pub(super) fn admin_error(&self, kind: ErrorKind, error: &dyn std::error::Error) -> AdminError {
-        let admin_error = AdminError::new(kind, error.to_string());
-        match kind {
-            ErrorKind::Unavailable => admin_error.next("quorate status"),
-            _ => admin_error,
-        }
-    }
-
     /// Returns the reason why this node cannot serve requests, if there is one.
     pub(in crate::node) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {
@@ -289,6 +254,18 @@ impl ClusterControl for AdminBackend {
         Some(self)
     }
 
+    fn importer(&self) -> Option<Arc<crate::import::Importer>> {
+        self.node.importer.get().cloned()
+    }
+
+    fn replicator(&self) -> Option<&Arc<Replicator>> {
+        self.node.replicator.get()
+    }
+
+    fn targets(&self) -> Option<&dyn crate::admin::TargetControl> {
+        Some(self)
+    }
+
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
         self.node.directory.bucket(name)?.settings.logging.clone()
     }
@@ -394,7 +371,8 @@ impl ClusterControl for AdminBackend {
             None => OwnerId(OPERATOR_OWNER_ID.to_owned()),
         };
         let level = request.level.unwrap_or(self.default_level);
-        let settings = BucketSettings { kv: request.kv, ..BucketSettings::default() };
+        let placement = self.node.placements().initial_placement(None);
+        let settings = BucketSettings { kv: request.kv, placement, ..BucketSettings::default() };
         let creation = CreateBucket {
             n: request.n,
             settings: Arc::new(settings),
@@ -501,7 +479,16 @@ impl ClusterControl for AdminBackend {
 
     async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {
         let bucket = self.bucket_record(name)?;
-        self.node.directory.delete_bucket(&bucket).await.map_err(|error| self.registry_error(error))
+        self.node.catalog.kv().delete_bucket(&bucket).await.map_err(|(error, reason)| {
+            reason.map_or_else(
+                || self.registry_error(error),
+                |it| AdminError::new(ErrorKind::Conflict, it),
+            )
+        })
+    }
+
+    async fn bucket_values(&self, name: &str) -> Option<crate::registry::settings::StorageAmount> {
+        Some(self.node.catalog.value_usage_of(&self.node.directory.bucket(name)?).await)
     }
 
     async fn encryption(
@@ -528,6 +515,22 @@ impl ClusterControl for AdminBackend {
 
     async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
         self.retire_generation(request).await
+    }
+
+    fn placements(&self) -> Option<&Arc<crate::sites::Placements>> {
+        Some(self.node.placements())
+    }
+
+    fn sites(&self) -> Option<crate::sites::Sites> {
+        Some(self.node.sites().clone())
+    }
+
+    fn s3_endpoints(&self) -> Vec<String> {
+        self.node.s3_endpoints()
+    }
+
+    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<crate::registry::SecretBox> {
+        super::sites::cipher_of_secret(cluster_secret)
     }
 
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {

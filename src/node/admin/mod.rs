@@ -7,6 +7,7 @@
 pub(super) mod control;
 mod disks;
 mod encryption;
+mod errors;
 pub(super) mod health;
 mod hints;
 mod history;
@@ -21,7 +22,9 @@ mod partitions;
 mod rebuild_approval;
 mod repair;
 mod secret_rotation;
+mod sites;
 pub(super) mod status;
 mod survival;
+mod targets;
 pub(super) mod traffic;
 mod workers;

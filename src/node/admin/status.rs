@@ -134,6 +134,7 @@ impl Node {
         );
         findings.extend(layout.iter().flat_map(|layout| self.range_findings(layout)));
         let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
+        findings.extend(self.import_findings());
         findings.extend(plan.as_ref().and_then(stalled_plan));
         let mut health =
             health(&nodes, layout.as_deref().zip(availability.as_ref()), findings, repair_health);

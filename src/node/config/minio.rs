@@ -18,6 +18,7 @@ use crate::membership::IDENTITY_FILE;
 use crate::types::{decode_text, trim_value};
 
 use super::minio_audit;
+use super::minio_notify;
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
 /// The path of the migration guide, which error messages refer MinIO users to.
@@ -93,7 +94,7 @@ impl MinioVariables {
     ///
     /// # Errors
     /// Returns a [`MinioError`] that names all variables of the first unsupported feature, or the
-    /// variable of an audit webhook that cannot be used.
+    /// variable of a webhook that cannot be used.
     pub fn check(&self) -> Result<(), MinioError> {
         for (patterns, remedy) in UNSUPPORTED {
             let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
@@ -104,7 +105,13 @@ impl MinioVariables {
                 return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
             }
         }
+        self.webhooks()?;
         minio_audit::translate(&self.0).map(drop)
+    }
+
+    /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.
+    pub(crate) fn webhooks(&self) -> Result<Vec<crate::registry::Target>, MinioError> {
+        minio_notify::targets(&self.0)
     }
 
     /// Returns whether every new object must be encrypted.
@@ -226,6 +233,7 @@ pub fn ignored_minio_variables(names: impl Iterator<Item = String>) -> Vec<Strin
             || VOLUMES.contains(&name)
             || SUPPORTED.contains(&name)
             || minio_audit::is_supported(name)
+            || minio_notify::is_supported(name)
     };
     names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
 }

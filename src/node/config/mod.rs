@@ -21,6 +21,7 @@ mod ldap;
 mod load;
 mod minio;
 mod minio_audit;
+mod minio_notify;
 mod normalized;
 mod oidc;
 mod packing;

@@ -67,12 +67,20 @@ impl RegistryCache {
         let Some(token) = token else {
             return self.key_principal(access_key_id, now);
         };
-        let open = || Session::open(self.secrets(), access_key_id, token);
+        let open = || {
+            Session::open(self.secrets(), access_key_id, token).or_else(|error| {
+                let shared = self.sites().session_cipher().ok_or(error)?;
+                Session::open(&shared, access_key_id, token)
+            })
+        };
         self.session_principal(self.identities().session(access_key_id, token, open)?, now)
     }
 
     /// Returns the principal of a long-term key.
     fn key_principal(&self, id: &str, now: UnixMillis) -> Result<Principal, PrincipalError> {
+        if self.sites().is_disabled(id) {
+            return Err(PrincipalError::UnknownKey);
+        }
         if let Some(root) = self.credential(id) {
             let account = self.identities().get(&root.owner).flatten();
             let revision = account.as_ref().map_or(0, |account| account.revision);

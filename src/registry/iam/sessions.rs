@@ -318,7 +318,10 @@ impl Registry {
         let context = self.coordinator.site();
         let now = context.clock.wall();
         let session = request.into_session(now, &*context.entropy)?;
-        let token = session.seal(self.cache.secrets(), self.active_secret(), &*context.entropy)?;
+        let token = match self.cache.sites().session_cipher() {
+            Some(shared) => session.seal(&shared, SecretRole::Current, &*context.entropy)?,
+            None => session.seal(self.cache.secrets(), self.active_secret(), &*context.entropy)?,
+        };
         let session = Arc::new(session);
         let principal = self.cache.session_principal(Arc::clone(&session), now).map_err(|_| {
             IamError::AccessDenied(

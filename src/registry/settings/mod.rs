@@ -12,12 +12,18 @@ mod acl;
 mod class;
 mod cors;
 mod encryption;
+mod event_kind;
 mod grants;
 pub mod lifecycle;
 mod logging;
+mod notification;
+mod placement;
+mod placement_change;
 pub mod policy;
 mod quota;
 mod rate_limits;
+mod replication;
+mod subscriptions;
 mod tags;
 mod website;
 
@@ -34,12 +40,21 @@ pub use acl::{Acl, CannedAcl, Grant, Grantee, GroupGrants, Permission};
 pub use class::{InvalidStorageClass, StorageClass};
 pub use cors::{CorsRequest, CorsRule};
 pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
+pub use event_kind::EventKind;
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjectRule};
 pub use logging::{AccessLogging, LogKeyFormat};
+pub use notification::{DestinationKind, EventSupport, NotificationRule};
+pub use placement::{Freeze, Placement, PlacementMode, SiteAccess, Verification};
+pub use placement_change::{PlacementChange, PlacementConflict};
 pub use policy::Policy;
 pub use quota::{OpenUploads, Quota, StorageAmount, Usage};
 pub use rate_limits::{RateKind, RateLimits, RateLimitsChange, RateTooLow};
+pub use replication::{ReplicationRule, ReplicationRuleForm};
+pub use subscriptions::{
+    ChangeSource, ObjectChange, Purpose, Subscription, SubscriptionId, SubscriptionRules,
+    Subscriptions,
+};
 pub use tags::{InvalidTag, Tags};
 pub use website::{KeyReplacement, RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 
@@ -99,6 +114,18 @@ pub struct BucketSettings {
     /// Destination of the server access logs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logging: Option<AccessLogging>,
+    /// Destinations of the bucket's changes. Only
+    /// [`Registry::change_settings_fenced`](crate::registry::Registry::change_settings_fenced) may
+    /// change them.
+    #[serde(skip_serializing_if = "Subscriptions::is_empty")]
+    pub subscriptions: Subscriptions,
+    /// Sites that store the bucket, if the cluster belongs to a group of sites. A change must be
+    /// fenced, and must be followed by [`BucketSettings::apply_placement`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Box<Placement>>,
+    /// Writes that this site accepts. The value is derived from the placement, and is local.
+    #[serde(skip_serializing_if = "is_default")]
+    pub site_access: SiteAccess,
     /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
@@ -127,6 +154,16 @@ pub enum KvMode {
 }
 
 impl KvMode {
+    /// Parses `siblings` or `strong`.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "siblings" => Some(Self::Siblings),
+            "strong" => Some(Self::Strong),
+            _ => None,
+        }
+    }
+
     fn is_siblings(&self) -> bool {
         *self == Self::Siblings
     }

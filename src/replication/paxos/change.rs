@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
 use crate::replication::{
     Coordinator, Record, ReplicationError, RowContents, RowKey, ServiceLevel,
 };
@@ -75,6 +76,7 @@ enum Rejection<E> {
 struct TypedChange<R, E, F> {
     update: F,
     keeps_base: bool,
+    keeps_origin: bool,
     rejection: Mutex<Option<Rejection<E>>>,
     _row: PhantomData<fn() -> R>,
 }
@@ -85,7 +87,8 @@ where
     F: Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E>,
 {
     fn new(update: F) -> Self {
-        Self { update, keeps_base: false, rejection: Mutex::new(None), _row: PhantomData }
+        let rejection = Mutex::new(None);
+        Self { update, keeps_base: false, keeps_origin: false, rejection, _row: PhantomData }
     }
 
     fn compute_row(&self, current: &RowContents) -> Result<(Bytes, Bytes), Rejection<E>> {
@@ -115,6 +118,10 @@ where
     fn keeps_base(&self) -> bool {
         self.keeps_base
     }
+
+    fn keeps_origin(&self) -> bool {
+        self.keeps_origin
+    }
 }
 
 impl Coordinator {
@@ -130,8 +137,34 @@ impl Coordinator {
         target: RowToChange<'_, R>,
         update: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
     ) -> Result<ChangeOutcome<E>, ReplicationError> {
+        self.run_change(target, TypedChange::new(update)).await
+    }
+
+    /// Works like [`Coordinator::change_row`] for a change that clients cannot see. The new record
+    /// counts as the same write as the current one. Replicas treat it as a rewrite, so they accept
+    /// it even if their disks are full.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Coordinator::change_row`].
+    pub async fn annotate_row<R: Record, E: Send + 'static>(
+        &self,
+        target: RowToChange<'_, R>,
+        update: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
+    ) -> Result<ChangeOutcome<E>, ReplicationError> {
+        let keeps_origin = !is_planted(Mutation::AcknowledgementIsWrite);
+        self.run_change(target, TypedChange { keeps_origin, ..TypedChange::new(update) }).await
+    }
+
+    async fn run_change<R: Record, E: Send + 'static, F>(
+        &self,
+        target: RowToChange<'_, R>,
+        change: TypedChange<R, E, F>,
+    ) -> Result<ChangeOutcome<E>, ReplicationError>
+    where
+        F: Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
+    {
         let RowToChange { row, n, era, begun, tombstone, keeps_base } = target;
-        let change = Arc::new(TypedChange { keeps_base, ..TypedChange::new(update) });
+        let change = Arc::new(TypedChange { keeps_base, ..change });
         let wanted = OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>);
         let operation =
             PaxosOperation { n, era, begun, wanted, tombstone: encode_record(&tombstone)? };

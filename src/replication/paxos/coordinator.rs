@@ -180,6 +180,21 @@ impl Coordinator {
         self.quorum.scan(query, self).await
     }
 
+    /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
+    /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
+    /// from an older release.
+    pub(crate) async fn scan_range(
+        &self,
+        query: &ScanQuery,
+        until: Option<&Bytes>,
+        detail: ReadDetail,
+    ) -> Result<ScanPage, ReplicationError> {
+        let mut page = self.quorum.scan_until(query, (until, detail), self).await?;
+        // The end of a common prefix can lie beyond the range.
+        page.next.take_if(|next| until.is_some_and(|until| *next >= *until));
+        Ok(page)
+    }
+
     /// Works like [`Coordinator::scan`], but returns only the rows in `segment` if one is given. The
     /// segment must belong to the query's only slice.
     pub(crate) async fn scan_within(

@@ -36,6 +36,7 @@ use super::operation::{
     ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
 };
 use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
+use super::turns::Turn;
 
 pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
@@ -102,6 +103,8 @@ pub(super) struct ProposerDriver {
     pub(super) reasons: ReplicaFailures,
     /// The highest voter configuration reported by a replica, if it is newer than this operation's.
     pub(super) newer_config: Option<VoterConfigNumber>,
+    /// The other gateway whose ballot preempted the current attempt, if any.
+    pub(super) rival: Option<NodeId>,
 }
 
 impl Coordinator {
@@ -147,6 +150,7 @@ impl ProposerDriver {
     pub(super) async fn run(
         &mut self,
         deadline: Monotonic,
+        turn: &mut Option<Turn>,
     ) -> Result<Outcome<Value>, ReplicationError> {
         let mut backoff = Backoff::default();
         let mut step = self.start_attempt(self.last_ballot_time, RetryMode::AsNew);
@@ -168,7 +172,7 @@ impl ProposerDriver {
                     let until = pause.map(|pause| deadline_in(&*context.clock, pause));
                     match until.filter(|until| *until < deadline) {
                         None => Step::Done(self.give_up()),
-                        Some(until) => match self.back_off(until).await {
+                        Some(until) => match self.back_off(until, turn).await {
                             Some(step) => step,
                             None => {
                                 let retry_mode = self.follow_replica_set()?.unwrap_or(retry_mode);
@@ -341,24 +345,33 @@ impl ProposerDriver {
         if step == Step::Wait { self.proposer.time_out() } else { step }
     }
 
-    /// Backs off before the next attempt. A late response may still complete the operation during
-    /// the wait.
-    async fn back_off(&mut self, until: Monotonic) -> Option<Step<Value>> {
-        let clock = Arc::clone(&self.coordinator.context.clock);
+    /// Waits before the next attempt: for a turn if another gateway competes for the row, and
+    /// otherwise until `until`. A late response may still complete the operation during the wait.
+    async fn back_off(&mut self, until: Monotonic, turn: &mut Option<Turn>) -> Option<Step<Value>> {
+        let pause = self.coordinator.context.clock.sleep_until(until);
+        let rival = self.rival.take().filter(|_| self.row.table.is_index());
+        rival.into_iter().for_each(|rival| self.coordinator.report_contention(&self.row, rival));
+        let acquire = (rival.is_some() && turn.is_none())
+            .then(|| self.coordinator.acquire_turn(&self.row, self.operation.n));
+        let mut wait = Box::pin(async move {
+            if let Some(acquire) = acquire {
+                *turn = acquire.await;
+            }
+            pause.await;
+        });
         loop {
-            match select(self.responses.next(), clock.sleep_until(until)).await {
+            match select(self.responses.next(), &mut wait).await {
                 Either::Left((Some(response), _)) => {
                     if let step @ Step::Done(_) = self.handle_response(response) {
                         return Some(step);
                     }
                 }
-                Either::Left((None, pause)) => {
-                    pause.await;
-                    return None;
-                }
+                Either::Left((None, _)) => break,
                 Either::Right(_) => return None,
             }
         }
+        wait.await;
+        None
     }
 
     fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
@@ -396,6 +409,10 @@ impl ProposerDriver {
                 }) = &answer
                 {
                     self.observe_bucket_epoch((from, request), seen.era);
+                    if seen.node != self.coordinator.context.node && seen.era == self.operation.era
+                    {
+                        self.rival = Some(seen.node);
+                    }
                 }
                 if let AcceptorResponse::Refused(AcceptorRejection {
                     why: RejectionReason::OtherElectorate { number },

@@ -14,14 +14,16 @@
 //! - *A gateway crashes after some replicas have accepted.* The next round may or may not adopt the
 //!   value, and the client has received no response. A read resolves the row before it returns the
 //!   value.
-//! - *Many clients write the same key.* Operations on one gateway are serialized. Competing
-//!   gateways back off for a random time. An operation that is not decided in time has an unknown
+//! - *Many clients write the same key.* Operations on one gateway are serialized, and those on a
+//!   register share rounds. Competing gateways take turns.
+//!   An operation that is not decided in time has an unknown
 //!   outcome, unless all replicas confirm that it never took effect.
 //! - *The disk is full, or the bucket was changed.* The replica rejects the request. If all
 //!   replicas reject it, nothing was changed.
 //! - *A gateway has missed a bucket change.* Replicas that know of the change reject its rounds,
 //!   and the gateway sends no value until it has completed a prepare phase (see [`registry_sync`]).
 
+mod batch;
 mod change;
 mod coordinator;
 mod driver;
@@ -30,6 +32,7 @@ mod registry_sync;
 mod resolve;
 mod response;
 mod state;
+mod turns;
 mod voter_recovery;
 
 pub use change::{ChangeOutcome, NewRow, RowToChange};
@@ -40,3 +43,4 @@ pub use operation::{
 };
 pub(crate) use registry_sync::VOTER_SYNC_AGE_MAX;
 pub use registry_sync::max_registry_staleness;
+pub use turns::TURN_SERVICE;

@@ -25,6 +25,12 @@ pub trait RowChange: Send + Sync {
     fn keeps_base(&self) -> bool {
         false
     }
+
+    /// Returns whether the new record counts as the same write as the record that it replaces, so
+    /// that it keeps its [origin](crate::replication::Version::origin).
+    fn keeps_origin(&self) -> bool {
+        false
+    }
 }
 
 /// The result of applying a [`RowChange`].
@@ -98,7 +104,9 @@ impl Change<Value> for ChangeAdapter {
             RowDecision::Write(record, inline) => {
                 // Never write a record that cannot be decoded again.
                 let value = Value::new(&*self.schema, record, inline);
-                value.map_or(Decision::Mismatch, |value| Decision::Write(Some(value)))
+                let origin =
+                    current.filter(|_| self.change.keeps_origin()).and_then(|it| it.origin);
+                value.map_or(Decision::Mismatch, |it| Decision::Write(Some(Value { origin, ..it })))
             }
         }
     }

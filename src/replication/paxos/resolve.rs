@@ -7,16 +7,24 @@ use std::sync::Arc;
 use futures_util::stream::FuturesUnordered;
 
 use crate::consensus::{Proposer, VoterConfig};
-use crate::env::{Monotonic, timeout_at};
+use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::replication::quorum::level::Level;
 use crate::replication::quorum::plan::ReplicaPlan;
 use crate::replication::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::replication::replica::row_key::RowKey;
+use crate::replication::replica::table::TableId;
 use crate::types::{OperationId, ReplicaFailures};
 
 use super::Coordinator;
+use super::batch::is_batchable;
 use super::driver::{OPERATIONS, ProposerDriver, SafetyRules};
 use super::operation::{PaxosOperation, PaxosReceipt, Resolution};
+use super::turns::Turn;
+
+/// Returns the error for an operation that waited too long behind other operations on its row.
+pub(super) fn busy_error() -> ReplicationError {
+    ReplicationError::Busy("timed out waiting for other requests on the same key".to_owned())
+}
 
 impl Coordinator {
     /// Runs an operation on a row through Paxos. The operation is linearizable with all other
@@ -33,29 +41,22 @@ impl Coordinator {
     ) -> Result<PaxosReceipt, ReplicationError> {
         let deadline = self.deadline();
         let row_lock = self.paxos_state.row_lock(row);
-        let row_guard = timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await;
-        let Some(row_guard) = row_guard else {
-            let reason = "timed out waiting for other requests on the same key".to_owned();
-            return Err(ReplicationError::Busy(reason));
+        let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
+        let row_guard = match may_share {
+            true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
+            false => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
         };
-        let mut number = self.replica.electorates().voting();
-        let mut retry = self.new_retry_state();
-        let had_no_effect = |error: &ReplicationError| {
-            matches!(error, ReplicationError::Unavailable { outcome: Certainty::None, .. })
-        };
-        let resolved = loop {
-            let resolved = self.resolve_locked(row, operation.clone(), deadline).await;
-            if !resolved.as_ref().is_err_and(had_no_effect) {
-                break resolved;
+        let resolved = match row_guard {
+            Some(_row_guard) => {
+                let turn = match self.is_contended(row) {
+                    true => self.acquire_turn(row, operation.n).await,
+                    false => None,
+                };
+                self.run_locked(row, operation, (deadline, turn)).await
             }
-            // If the voter configuration or the replica set has changed, retry as a new operation.
-            let voting = self.replica.electorates().voting();
-            if voting <= number && !self.should_retry(&mut retry).await {
-                break resolved;
-            }
-            number = voting;
+            None if may_share => Box::pin(self.resolve_in_batch(row, operation)).await,
+            None => return Err(busy_error()),
         };
-        drop(row_guard);
         let outcome = match &resolved {
             Ok(PaxosReceipt { resolution: Resolution::Mismatch(_), .. }) => "mismatch",
             Ok(_) => "done",
@@ -66,11 +67,44 @@ impl Coordinator {
         resolved
     }
 
+    /// Runs an operation while the caller holds the row lock. An operation that certainly had no
+    /// effect is repeated as a new operation if that can help.
+    pub(super) async fn run_locked(
+        &self,
+        row: &RowKey,
+        operation: PaxosOperation,
+        (deadline, mut turn): (Monotonic, Option<Turn>),
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        let mut number = self.replica.electorates().voting();
+        let mut retry = self.new_retry_state();
+        loop {
+            let resolved = self.resolve_locked(row, operation.clone(), deadline, &mut turn).await;
+            let voting = self.replica.electorates().voting();
+            let may_retry = match &resolved {
+                // A repetition needs enough time to finish, or its outcome would be unknown.
+                Err(ReplicationError::Overtaken) => {
+                    row.table.is_index()
+                        && deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline
+                }
+                // The voter configuration or the replica set may have changed.
+                Err(ReplicationError::Unavailable { outcome: Certainty::None, .. }) => {
+                    voting > number || self.should_retry(&mut retry).await
+                }
+                _ => false,
+            };
+            if !may_retry {
+                return resolved;
+            }
+            number = voting;
+        }
+    }
+
     async fn resolve_locked(
         &self,
         row: &RowKey,
         request: PaxosOperation,
         deadline: Monotonic,
+        turn: &mut Option<Turn>,
     ) -> Result<PaxosReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
@@ -100,8 +134,9 @@ impl Coordinator {
             objections: ReplicaFailures::default(),
             reasons: ReplicaFailures::default(),
             newer_config: None,
+            rival: None,
         };
-        let outcome = driver.run(deadline).await?;
+        let outcome = driver.run(deadline, turn).await?;
         self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.

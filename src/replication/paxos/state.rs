@@ -11,7 +11,9 @@ use crate::consensus::BallotGenerator;
 use crate::replication::replica::row_key::RowKey;
 use crate::types::NodeId;
 
+use super::batch::BatchQueues;
 use super::registry_sync::RegistrySync;
+use super::turns::TurnState;
 
 /// The number of row lock stripes. Rows that share a stripe wait for each other, which is harmless.
 const LOCK_STRIPES: usize = 4_096;
@@ -32,6 +34,8 @@ pub(in crate::replication) struct PaxosState {
     /// The nodes that abstained in their last response because they are being rebuilt. Safety does
     /// not depend on this set (see [`PaxosState::can_all_vote`]).
     abstainers: Mutex<BTreeSet<NodeId>>,
+    pub(super) turns: TurnState,
+    pub(super) batches: BatchQueues,
 }
 
 impl PaxosState {
@@ -47,6 +51,8 @@ impl PaxosState {
             row_locks,
             registry_sync: RegistrySync::default(),
             abstainers: Mutex::default(),
+            turns: TurnState::default(),
+            batches: BatchQueues::default(),
         })
     }
 

@@ -120,6 +120,8 @@ pub(super) struct PageScan<'a> {
     pub(super) rows: &'a dyn RowReader,
     /// The sort key before which the scan ends.
     pub(super) until: Option<&'a Bytes>,
+    /// The form of the records. [`ReadDetail::Record`] selects the abridged form.
+    pub(super) detail: ReadDetail,
 }
 
 impl QuorumCoordinator {
@@ -132,7 +134,7 @@ impl QuorumCoordinator {
         query: &ScanQuery,
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
-        self.scan_until(query, None, rows).await
+        self.scan_until(query, (None, ReadDetail::Record), rows).await
     }
 
     /// Scans one page of the rows in `segment`, which must belong to the query's only slice. The
@@ -161,19 +163,20 @@ impl QuorumCoordinator {
         };
         let following = intervals.next().map(|(from, _)| from);
         let query = ScanQuery { from, ..query.clone() };
-        let page = self.scan_until(&query, until.as_ref(), rows).await?;
+        let page = self.scan_until(&query, (until.as_ref(), ReadDetail::Record), rows).await?;
         Ok(ScanPage { next: page.next.or(following), ..page })
     }
 
-    async fn scan_until(
+    /// Scans one page of the rows before the sort key `until`.
+    pub(in crate::replication) async fn scan_until(
         &self,
         query: &ScanQuery,
-        until: Option<&Bytes>,
+        (until, detail): (Option<&Bytes>, ReadDetail),
         rows: &dyn RowReader,
     ) -> Result<ScanPage, ReplicationError> {
         let mut retry = self.new_retry_state();
         loop {
-            let page = PageScan { coordinator: self, query, rows, until }.page().await;
+            let page = PageScan { coordinator: self, query, rows, until, detail }.page().await;
             let is_unavailable = matches!(page, Err(ReplicationError::Unavailable { .. }));
             if !is_unavailable || !self.should_retry(&mut retry).await {
                 return page;
@@ -392,7 +395,7 @@ impl PageScan<'_> {
                 .collect(),
             prefix: query.prefix.clone(),
             delimiter: query.delimiter.clone(),
-            want: if rows == ScanDetail::Records { ReadDetail::Record } else { ReadDetail::Digest },
+            want: if rows == ScanDetail::Records { self.detail } else { ReadDetail::Digest },
             visibility: query.shown,
         };
         let layout = epoch.0;

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use crate::replication::replica::error::ReplicationError;
-use crate::replication::replica::message::ScanVisibility;
+use crate::replication::replica::message::{ReadDetail, ScanVisibility};
 use crate::replication::replica::row_key::RowKey;
 use crate::replication::replica::scan_codec::ScanItem;
+use crate::replication::replica::slice_scan::WHOLE_BYTES_MAX;
 use crate::replication::replica::table::Presence;
 
 use super::scan::PageScan;
@@ -51,7 +52,9 @@ impl PageScan<'_> {
             Presence::Hidden => query.shown == ScanVisibility::All,
             Presence::Deleted => false,
         };
-        let record = schema.listed(&record).map_or(record.clone(), |it| it.into_owned().into());
+        let is_whole = self.detail == ReadDetail::RecordAndBytes && record.len() <= WHOLE_BYTES_MAX;
+        let abridged = if is_whole { None } else { schema.listed(&record) };
+        let record = abridged.map_or(record.clone(), |it| it.into_owned().into());
         Ok(live.then(|| ScanEntry::Row { sort: sort.clone(), record }))
     }
 

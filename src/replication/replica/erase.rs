@@ -52,6 +52,26 @@ impl Replica {
             .await?
     }
 
+    /// Commits the batch that `derive` computes from a row's record, under the row lock. The batch
+    /// must change only local rows that are derived from the record.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails.
+    pub(crate) async fn write_derived(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        derive: impl FnOnce(Option<&[u8]>) -> Batch + Send,
+    ) -> Result<(), ReplicationError> {
+        let update = |value: Option<&[u8]>| {
+            Ok::<_, ReplicationError>(RowUpdate {
+                batch: derive(value.map(record_in)),
+                outcome: (),
+            })
+        };
+        self.rows.update(row.table.family(), row.stored(partition), update).await?
+    }
+
     /// Adds the removal of a row to `batch`.
     pub(super) fn remove(
         &self,

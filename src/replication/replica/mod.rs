@@ -11,6 +11,7 @@ pub(super) mod hint_ledger;
 pub(super) mod hooks;
 pub(super) mod inheritance;
 pub(super) mod key_intervals;
+pub(super) mod last_keys;
 pub(super) mod local;
 pub(super) mod merge;
 pub(super) mod message;

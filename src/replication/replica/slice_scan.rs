@@ -22,6 +22,9 @@ use super::tombstone_spans::{SpanCache, TombstoneSpan};
 /// size limit.
 const SCAN_BYTES_MAX: usize = 2 << 20;
 
+/// The largest record that a scan returns unabridged on request, in bytes.
+pub(in crate::replication) const WHOLE_BYTES_MAX: usize = 32 << 10;
+
 /// The size of an item excluding its keys and record, in bytes.
 const ITEM_BYTES: usize = 32;
 
@@ -318,7 +321,13 @@ impl<'a> SliceScanner<'a> {
         let includes_record = self.scan.want != ReadDetail::Digest && !deleted;
         // If a live row comes without its record, the coordinator reads the row separately and gets
         // it from another replica.
-        let listed = if includes_record { self.schema.listed(record) } else { None };
+        let listed = match self.scan.want {
+            _ if !includes_record => None,
+            ReadDetail::RecordAndBytes if record.len() <= WHOLE_BYTES_MAX => {
+                self.schema.record_info(record).ok().map(|_| record.into())
+            }
+            _ => self.schema.listed(record),
+        };
         let listed = listed.map(|listed| self.copy(&listed));
         self.bytes += sort.len() + ITEM_BYTES + listed.as_ref().map_or(0, Bytes::len);
         let sort = self.copy(sort);

@@ -1,5 +1,5 @@
 //! Authorization of the operations that act on an account instead of an existing bucket, which are
-//! ListBuckets and CreateBucket. Only the caller's own policies decide them.
+//! ListBuckets, CreateBucket and ListenNotification. Only the caller's own policies decide them.
 
 use crate::registry::settings::policy::{
     EvaluationStage, PolicyDecision, PolicyQuery, S3_ARN_PREFIX,
@@ -11,6 +11,8 @@ use crate::s3::request::Request;
 use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes};
 use super::caller::Caller;
 use super::context::shares_access;
+
+const LISTEN_ACTION: &str = "s3:ListenNotification";
 
 /// Returns the actions that CreateBucket needs. A header that sets up the new bucket needs the same
 /// permission as the operation that changes that setting.
@@ -38,13 +40,30 @@ pub(super) fn check(
     operation: &Operation,
     attributes: &RequestAttributes,
 ) -> Result<(), S3Error> {
-    let Some(principal) = caller.limited() else { return Ok(()) };
+    if caller.limited().is_none() {
+        return Ok(());
+    }
     let request = &attributes.request;
     let (actions, bucket) = match operation {
         Operation::ListBuckets(_) => (vec!["s3:ListAllMyBuckets"], "*"),
         Operation::CreateBucket(_) => (creation_actions(request), request.bucket()?),
+        Operation::ListenNotification(_) => (vec![LISTEN_ACTION], "*"),
         _ => return Err(Code::AccessDenied.into()),
     };
+    if allows(caller, &actions, bucket, attributes) {
+        Ok(())
+    } else {
+        Err(Code::AccessDenied.into())
+    }
+}
+
+/// Returns whether the caller's own policies let it listen to all buckets of its account.
+pub(super) fn may_listen(caller: &Caller, attributes: &RequestAttributes) -> bool {
+    allows(caller, &[LISTEN_ACTION], "*", attributes)
+}
+
+fn allows(caller: &Caller, actions: &[&str], bucket: &str, attributes: &RequestAttributes) -> bool {
+    let Some(principal) = caller.limited() else { return true };
     let facts = ConditionKeyValues {
         attributes,
         caller,
@@ -62,5 +81,5 @@ pub(super) fn check(
             PolicyQuery { requester, action, resource: Some(&resource), facts: &facts, stage };
         principal.decide(&query) == PolicyDecision::Allowed
     };
-    if actions.iter().all(is_allowed) { Ok(()) } else { Err(Code::AccessDenied.into()) }
+    actions.iter().all(is_allowed)
 }

@@ -95,6 +95,12 @@ impl Permit {
         self.context.allows(self.action, ObjectState::Any)
     }
 
+    /// Returns whether the caller may perform `action` on every object whose key starts with
+    /// `prefix`, whatever its tags.
+    pub(crate) fn allows_prefix(&self, action: Action, prefix: &str) -> bool {
+        self.context.for_key(prefix, None).allows(action, ObjectState::AnyWithPrefix)
+    }
+
     /// Checks the permit's action against the settings of the object that was read.
     ///
     /// # Errors
@@ -114,6 +120,11 @@ impl Permit {
     ) -> Result<(), S3Error> {
         let action = if self.context.version.is_some() { action.for_version() } else { action };
         self.context.check(action, ObjectState::Found(found))
+    }
+
+    /// Returns whether a policy explicitly denies an additional action on the same key.
+    pub(crate) fn is_denied(&self, action: Action) -> bool {
+        self.context.is_denied(action, ObjectState::Found(&ObjectSettings::default()))
     }
 
     /// Returns the effective owner of the object.

@@ -48,6 +48,9 @@ fn every_operation_needs_its_own_action_from_a_user_or_a_session() {
                 action.name()
             }
             Requirement::Nothing => "s3:ListAllMyBuckets",
+            Requirement::Signature if matches!(operation, Operation::ListenNotification(_)) => {
+                "s3:ListenNotification"
+            }
             Requirement::Signature => "s3:CreateBucket",
         };
         let (only, others) =

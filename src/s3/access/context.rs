@@ -22,7 +22,8 @@ use crate::catalog::{ObjectSettings, VersionId};
 use crate::registry::iam::PrincipalKind;
 use crate::registry::settings::GroupGrants;
 use crate::registry::settings::policy::{
-    EvaluationStage, PolicyDecision, PolicyQuery, ResourceDecision, S3_ARN_PREFIX,
+    ConditionContext, ConditionKey, EvaluationStage, PolicyDecision, PolicyQuery, ResourceDecision,
+    S3_ARN_PREFIX,
 };
 use crate::registry::{BucketRecord, OwnerId, Principal};
 use crate::s3::error::{Code, S3Error};
@@ -46,6 +47,21 @@ pub(super) enum ObjectState<'a> {
     /// only information that listings also reveal, so the bucket owner counts as the owner of every
     /// object.
     Any,
+    /// Like [`ObjectState::Any`], under any key that starts with the context's key.
+    AnyWithPrefix,
+}
+
+/// The values of condition keys for a decision about all keys with a prefix.
+struct ForPrefix<'a>(&'a dyn ConditionContext);
+
+impl ConditionContext for ForPrefix<'_> {
+    fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
+        self.0.values(condition_key)
+    }
+
+    fn is_for_prefix(&self) -> bool {
+        true
+    }
 }
 
 /// The inputs of an access decision for one caller and one bucket.
@@ -175,7 +191,9 @@ impl AccessContext {
             ObjectState::Found(settings) => {
                 (ObjectView::Tags(&settings.tags), EvaluationStage::Final)
             }
-            ObjectState::Any => (ObjectView::Unread, EvaluationStage::Final),
+            ObjectState::Any | ObjectState::AnyWithPrefix => {
+                (ObjectView::Unread, EvaluationStage::Final)
+            }
         };
         let upload = self.attributes.upload.as_ref().filter(|_| action == Action::PutObject);
         let stage = if matches!(upload, Some(UploadState::Unread)) {
@@ -200,11 +218,15 @@ impl AccessContext {
             etag: self.etag.as_deref(),
             upload,
         };
+        let for_prefix = ForPrefix(&key_values);
         decide(&PolicyQuery {
             requester: self.caller.requester(),
             action: action.name(),
             resource: resource.as_deref(),
-            facts: &key_values,
+            facts: match object {
+                ObjectState::AnyWithPrefix => &for_prefix,
+                _ => &key_values,
+            },
             stage,
         })
     }
@@ -219,7 +241,7 @@ impl AccessContext {
 
     fn may_have_other_owner(&self, object: ObjectState<'_>) -> bool {
         match object {
-            ObjectState::Any => self.bucket.settings.heeds_acls(),
+            ObjectState::Any | ObjectState::AnyWithPrefix => self.bucket.settings.heeds_acls(),
             object => self.other_owner(object).is_some(),
         }
     }
@@ -247,7 +269,10 @@ impl AccessContext {
         let caller = self.caller.owner();
         match (action.granting_acl(), object) {
             (GrantingAcl::Neither, _)
-            | (GrantingAcl::OfObject(_), ObjectState::Absent | ObjectState::Any) => false,
+            | (
+                GrantingAcl::OfObject(_),
+                ObjectState::Absent | ObjectState::Any | ObjectState::AnyWithPrefix,
+            ) => false,
             (GrantingAcl::OfBucket(permission), _) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }

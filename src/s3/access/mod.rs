@@ -10,6 +10,7 @@ pub(super) mod attributes;
 pub(super) mod authorize;
 pub(super) mod caller;
 mod context;
+pub(super) mod listening;
 pub(super) mod objects;
 pub(super) mod permission;
 pub(super) mod upload_creation;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::catalog::{
-    Catalog, CatalogError, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
+    Catalog, CatalogError, DeliveryState, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
     ObjectSettingsChange, PutReceipt, VersionId, WriteCondition,
 };
 use crate::registry::settings::Tags;
@@ -57,10 +57,34 @@ impl Permit {
         catalog: &Catalog,
         key: &Key,
     ) -> Result<(ObjectRecord, ServiceLevel), S3Error> {
-        let found = catalog.head_object(self.bucket_for_lookup(), key, self.version()).await;
-        let (record, served) = found.map_err(|error| self.map_lookup_error(error))?;
-        self.check_object(&record.settings)?;
-        Ok((record, served))
+        self.read_with_delivery(catalog, key).await.map(|(record, served, _)| (record, served))
+    }
+
+    /// Works like [`Permit::read_record`], and also returns the delivery state of the version.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Permit::read_record`].
+    pub(crate) async fn read_with_delivery(
+        &self,
+        catalog: &Catalog,
+        key: &Key,
+    ) -> Result<(ObjectRecord, ServiceLevel, DeliveryState), S3Error> {
+        let found = catalog.head_with_delivery(self.bucket_for_lookup(), key, self.version()).await;
+        let found = found.map_err(|error| self.map_lookup_error(error))?;
+        self.check_object(&found.0.settings)?;
+        Ok(found)
+    }
+
+    /// Copies an object from the origin of an import, if it has not been copied yet.
+    ///
+    /// # Errors
+    /// Returns a catalog error.
+    pub(crate) async fn fetch_from_origin(
+        &self,
+        catalog: &Catalog,
+        key: &Key,
+    ) -> Result<(), S3Error> {
+        Ok(catalog.fetch_from_origin(self.bucket_for_lookup(), key).await?)
     }
 
     /// Opens an object for reading and checks the permit against its record.

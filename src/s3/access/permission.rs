@@ -113,9 +113,11 @@ actions! {
     ListBucketMultipartUploads "ListBucketMultipartUploads" Bucket Read OfBucket(Permission::Read);
     ListBucketVersions "ListBucketVersions" Bucket Read OfBucket(Permission::Read);
     ListMultipartUploadParts "ListMultipartUploadParts" Key Write OfBucket(Permission::Write);
+    ListenBucketNotification "ListenBucketNotification" Bucket Read Neither;
     PutBucketAcl "PutBucketAcl" Bucket Owner OfBucket(Permission::WriteAcp);
     PutBucketCors "PutBucketCORS" Bucket Owner Neither;
     PutBucketLogging "PutBucketLogging" Bucket Owner Neither;
+    PutBucketNotification "PutBucketNotification" Bucket Owner Neither;
     PutBucketObjectLockConfiguration "PutBucketObjectLockConfiguration" Bucket Owner Neither;
     PutBucketOwnershipControls "PutBucketOwnershipControls" Bucket Owner Neither;
     PutBucketPolicy "PutBucketPolicy" Bucket Owner Neither;
@@ -133,6 +135,9 @@ actions! {
     PutObjectVersionAcl "PutObjectVersionAcl" OwnObject Owner OfObject(Permission::WriteAcp);
     PutObjectVersionTagging "PutObjectVersionTagging" Object Write Neither;
     PutReplicationConfiguration "PutReplicationConfiguration" Bucket Owner Neither;
+    ReplicateDelete "ReplicateDelete" Key Write Neither;
+    ReplicateObject "ReplicateObject" Key Write Neither;
+    ReplicateTags "ReplicateTags" Key Write Neither;
     RestoreObject "RestoreObject" Object Read Neither;
     /// Sets the tags of a new object. An ACL that allows writing the object also allows tagging it.
     TagNewObject "PutObjectTagging" Key Write OfBucket(Permission::Write);
@@ -204,16 +209,22 @@ pub(crate) enum Requirement {
 
 /// Returns the authorization that `operation` requires. The match is exhaustive, so a new operation
 /// does not compile until it is listed here.
+#[expect(clippy::too_many_lines, reason = "the function is a table with one arm per operation")]
 pub(crate) fn requirement(operation: &Operation) -> Requirement {
     Requirement::Permission(match operation {
         Operation::ListBuckets(_) => return Requirement::Nothing,
         Operation::CreateBucket(_) => return Requirement::Signature,
         Operation::DeleteObjects(_) => return Requirement::PermissionOnKeys(Action::DeleteObject),
+        Operation::ListenNotification(_) => return Requirement::Signature,
+        Operation::ListenBucketNotification(_) => Action::ListenBucketNotification,
         Operation::HeadBucket(_) => Action::ListBucket,
         Operation::ListObjects(_) | Operation::ListObjectsV2(_) => Action::ListBucket,
         Operation::DeleteBucket(_) => Action::DeleteBucket,
         Operation::GetBucketSetting(setting) => setting.action(),
-        Operation::DeleteBucketSetting(_) => Action::PutReplicationConfiguration,
+        Operation::GetBucketReplication(_) => Action::GetReplicationConfiguration,
+        Operation::PutBucketReplication(_) | Operation::DeleteBucketReplication(_) => {
+            Action::PutReplicationConfiguration
+        }
         Operation::GetBucketAcl(_) => Action::GetBucketAcl,
         Operation::PutBucketAcl(_) => Action::PutBucketAcl,
         Operation::GetBucketCors(_) => Action::GetBucketCors,
@@ -241,6 +252,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutBucketOwnershipControls(_) | Operation::DeleteBucketOwnershipControls(_) => {
             Action::PutBucketOwnershipControls
         }
+        Operation::GetBucketNotificationConfiguration(_) => Action::GetBucketNotification,
+        Operation::PutBucketNotificationConfiguration(_) => Action::PutBucketNotification,
         Operation::GetBucketLogging(_) => Action::GetBucketLogging,
         Operation::PutBucketLogging(_) => Action::PutBucketLogging,
         Operation::GetBucketVersioning(_) => Action::GetBucketVersioning,
@@ -271,6 +284,7 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::PutObjectRetention(_) => Action::PutObjectRetention,
         Operation::GetObjectLegalHold(_) => Action::GetObjectLegalHold,
         Operation::PutObjectLegalHold(_) => Action::PutObjectLegalHold,
+        Operation::ReplicateObject(request) => request.action(),
         Operation::RestoreObject(_) => Action::RestoreObject,
         Operation::ListParts(_) => Action::ListMultipartUploadParts,
         Operation::AbortMultipartUpload(_) => Action::AbortMultipartUpload,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::catalog::KmsAttributes;
+use crate::catalog::{KmsAttributes, is_managed_key_id, key_name_of_id};
 use crate::registry::KeyName;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
@@ -23,17 +23,6 @@ const KEY_ID_BYTES_MAX: usize = 2048;
 /// Maximum length of a Base64-encoded context. The context is stored in the object record, and
 /// policies match headers only up to this length.
 const CONTEXT_BYTES_MAX: usize = 4096;
-/// The alias of the key that AWS manages for S3. Quorate maps it to the cluster's default key.
-const MANAGED_ALIAS: &str = "alias/aws/s3";
-
-/// Returns the resource part of an ARN: `key/NAME` or `alias/NAME` in AWS, or the bare name in
-/// MinIO's `arn:aws:kms:NAME`.
-fn arn_resource(arn: &str) -> Option<&str> {
-    match arn.split(':').collect::<Vec<_>>()[..] {
-        ["arn", _, "kms", _, _, resource] | ["arn", _, "kms", resource] => Some(resource),
-        _ => None,
-    }
-}
 
 /// Resolves a key ID to a key name. The region and account of an ARN are ignored.
 ///
@@ -48,12 +37,7 @@ pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     if id.len() > KEY_ID_BYTES_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(invalid());
     }
-    let resource = arn_resource(id).unwrap_or(id);
-    if resource == MANAGED_ALIAS {
-        return Ok(KeyName::usual());
-    }
-    let name = resource.strip_prefix("alias/").or_else(|| resource.strip_prefix("key/"));
-    name.unwrap_or(resource).parse().map_err(|_| invalid())
+    key_name_of_id(id).ok_or_else(invalid)
 }
 
 /// Returns the key for a write that specifies this key ID. Returns `None` for `alias/aws/s3`. The
@@ -63,7 +47,7 @@ pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
 /// Returns the same errors as [`key_name`].
 pub(crate) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
     let name = key_name(id)?;
-    Ok((arn_resource(id).unwrap_or(id) != MANAGED_ALIAS).then_some(name))
+    Ok((!is_managed_key_id(id)).then_some(name))
 }
 
 /// Decodes an encryption context into its key-value pairs.

@@ -33,8 +33,6 @@ impl GetBucketSetting {
             "inventory" => Action::GetInventoryConfiguration,
             "location" => Action::GetBucketLocation,
             "metrics" => Action::GetMetricsConfiguration,
-            "notification" => Action::GetBucketNotification,
-            "replication" => Action::GetReplicationConfiguration,
             _ => Action::GetBucketRequestPayment,
         }
     }
@@ -57,14 +55,13 @@ impl GetBucketSetting {
                 }
                 xml
             }
-            "notification" => Xml::document("NotificationConfiguration"),
             "accelerate" => Xml::document("AccelerateConfiguration"),
             "requestPayment" => {
                 let mut xml = Xml::document("RequestPaymentConfiguration");
                 xml.text("Payer", "BucketOwner");
                 xml
             }
-            name => return Err(S3Error::for_bucket(not_configured_code(name), call.bucket()?)),
+            _ => return Err(S3Error::for_bucket(Code::NotImplemented, call.bucket()?)),
         };
         Ok(reply::xml(document))
     }
@@ -79,13 +76,5 @@ fn list_element(name: &str) -> Option<&'static str> {
         "inventory" => Some("ListInventoryConfigurationsResult"),
         "metrics" => Some("ListMetricsConfigurationsResult"),
         _ => None,
-    }
-}
-
-/// Returns the error code that AWS uses when the setting is not configured.
-fn not_configured_code(name: &str) -> Code {
-    match name {
-        "replication" => Code::ReplicationNotFound,
-        _ => Code::NotImplemented,
     }
 }

@@ -100,6 +100,7 @@ impl CompleteMultipartUpload {
         let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
         let completion = CompletionRequest { parts, checksum, condition, clients_key };
         let receipt = catalog.uploads().complete(bucket, &key, upload, completion).await?;
+        call.announce_write("CompleteMultipartUpload", &receipt.head);
         let mut xml = Xml::document("CompleteMultipartUploadResult");
         xml.text("Location", &reply::location(&call.request));
         xml.text("Bucket", bucket.name.as_str()).text("Key", key.as_str());

@@ -183,6 +183,7 @@ impl CopyObject {
                     Box::pin(copy(&owned_call, reader, self.key, object, options)).await?
                 }
             };
+            owned_call.announce_write("Copy", &receipt.head);
             let headers = response_headers(&owned_call, &receipt, source)?;
             let (document, served) = render(&receipt);
             Ok(OperationOutput { document, served, headers })

@@ -76,6 +76,7 @@ impl CopySource {
     /// # Errors
     /// Returns `NoSuchKey`, `PreconditionFailed` or a catalog error.
     pub(super) async fn open(&self, call: &Call) -> Result<ObjectReader, S3Error> {
+        call.check_source_site(call.access.source()?.bucket_for_lookup())?;
         let reader = call.access.source()?.open(call.catalog(), &self.key).await;
         let mut reader = reader.map_err(|error| match error.code {
             // The requested version is a delete marker.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 
 use crate::auth;
-use crate::registry::settings::{Acl, BucketSettings, Ownership, Tags};
+use crate::registry::settings::{Acl, BucketSettings, KvMode, Ownership, Tags};
 use crate::registry::{
     BucketName, CreateBucket as BucketRequest, ObjectLocking, OwnerId, Registry, RegistryError,
 };
@@ -44,6 +44,7 @@ pub(crate) struct CreateBucket {
     requested_acl: RequestedAcl,
     ownership: Option<Ownership>,
     locking: ObjectLocking,
+    kv: Option<KvMode>,
 }
 
 impl CreateBucket {
@@ -68,7 +69,12 @@ impl CreateBucket {
             Some(value) if value.eq_ignore_ascii_case("true") => ObjectLocking::On,
             _ => ObjectLocking::Off,
         };
-        Ok(Self { name, level, n, requested_acl, ownership, locking })
+        let kv = request.header(headers::KV_MODE_HEADER).map(|text| {
+            let message = "The key-value mode must be siblings or strong.";
+            KvMode::from_name(text)
+                .ok_or_else(|| S3Error::argument(headers::KV_MODE_HEADER, text, message))
+        });
+        Ok(Self { name, level, n, requested_acl, ownership, locking, kv: kv.transpose()? })
     }
 
     /// Returns the initial settings of the bucket.
@@ -84,20 +90,25 @@ impl CreateBucket {
         if let Some(ownership) = self.ownership {
             ownership_controls::check_acl_compatible(ownership, acl.as_ref(), owner)?;
         }
-        Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
+        let kv = self.kv.unwrap_or_default();
+        Ok(BucketSettings { acl, ownership: self.ownership, kv, ..BucketSettings::default() })
     }
 
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let local_region = &call.shared.region;
         let signed = auth::signed_region(&call.request).filter(|_| call.shared.accepts_any_region);
+        let placements = call.shared.placements.get().filter(|it| it.is_active());
+        let site =
+            placements.and_then(|it| named_location(&document).filter(|name| it.is_site(name)));
         let Configuration { tags, location } =
-            configuration(&document, signed.unwrap_or(local_region))?;
+            configuration(&document, site.as_deref().or(signed).unwrap_or(local_region))?;
+        let placement = placements.and_then(|it| it.initial_placement(site.as_deref()));
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.registry())?;
-        let settings = Arc::new(BucketSettings { tags, ..settings });
-        let Self { name, level, n, locking, .. } = self;
+        let settings = Arc::new(BucketSettings { tags, placement, ..settings });
+        let Self { name, level, n, locking, kv, .. } = self;
         let location = format!("/{name}");
         let chosen = Some(level.unwrap_or(call.shared.default_level));
         let (name, settings) = (&name, &settings);
@@ -110,14 +121,15 @@ impl CreateBucket {
             settings: Arc::clone(settings),
         };
         match call.registry().create_bucket(requested).await {
-            Ok(_) => {}
+            Ok(_) => call.announce_bucket(super::listen::BUCKET_CREATED, &call.caller.writer()),
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
             Err(RegistryError::BucketOwned) if !same_access_and_tags(&call, name, settings) => {
                 return Err(Code::BucketAlreadyExists.into());
             }
             Err(RegistryError::BucketOwned)
-                if region == "us-east-1" && same_settings(&call, name, (level, n, locking)) => {}
+                if region == "us-east-1" && same_settings(&call, name, (level, n, locking, kv)) => {
+            }
             Err(error) => return Err(error.into()),
         }
         let mut reply = reply::empty(StatusCode::OK);
@@ -140,12 +152,13 @@ fn same_access_and_tags(call: &Call, name: &BucketName, requested: &BucketSettin
 fn same_settings(
     call: &Call,
     name: &BucketName,
-    (level, n, locking): (Option<Level>, Option<u8>, ObjectLocking),
+    (level, n, locking, kv): (Option<Level>, Option<u8>, ObjectLocking, Option<KvMode>),
 ) -> bool {
     call.registry().bucket(name.as_str()).is_none_or(|existing| {
         let same_locking = existing.lock.is_some() == (locking == ObjectLocking::On);
         let same_level = level.is_none_or(|level| existing.level == level);
-        same_locking && same_level && n.is_none_or(|n| existing.n == n)
+        let same_mode = kv.is_none_or(|kv| existing.settings.kv == kv);
+        same_locking && same_level && same_mode && n.is_none_or(|n| existing.n == n)
     })
 }
 
@@ -155,6 +168,11 @@ pub(super) struct Configuration {
     tags: Tags,
     /// The `LocationConstraint`, unless it is absent or empty.
     location: Option<String>,
+}
+
+/// Returns the `LocationConstraint` of a valid document.
+fn named_location(document: &[u8]) -> Option<String> {
+    Some(xml::parse(document, &SCHEMA).ok()?.child("LocationConstraint")?.trim().to_owned())
 }
 
 /// Parses a `CreateBucketConfiguration`. Its location, if present, must be `region`.

@@ -4,7 +4,7 @@ use http::StatusCode;
 
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
-use crate::s3::error::S3Error;
+use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
@@ -18,7 +18,12 @@ impl DeleteBucket {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        call.registry().delete_bucket(call.bucket()?).await?;
+        call.catalog().await_deliveries(call.bucket()?).await?;
+        call.catalog().kv().delete_bucket(call.bucket()?).await.map_err(|(error, reason)| {
+            reason
+                .map_or_else(|| error.into(), |reason| S3Error::with(Code::BucketNotEmpty, reason))
+        })?;
+        call.announce_bucket(super::listen::BUCKET_REMOVED, &call.bucket()?.owner);
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

@@ -38,6 +38,7 @@ impl DeleteObject {
         let bypass = lock_headers::bypass(&call, key.as_str(), deletion.version);
         let deletion = DeletionRequest { bypass, ..deletion };
         let removal = call.catalog().delete_object(call.bucket()?, &key, deletion).await?;
+        call.announce_deletion(key.as_str(), version, &removal);
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
         if let Some(version) = removal.version {
             reply::set(&mut reply, VERSION_HEADER, &version.to_string());

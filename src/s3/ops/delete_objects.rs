@@ -14,6 +14,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::conditions::match_attributes;
 use crate::s3::request::{Request, to_key};
+use crate::s3::sites::condition_needs_home;
 use crate::s3::xml::{self, Element, Schema, Xml};
 
 use super::lock_headers;
@@ -176,8 +177,13 @@ async fn try_delete(call: &Call, entry: &DeleteEntry) -> Result<DeletionResult, 
     };
     let bucket = call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref())?;
     let (condition, version) = (&entry.condition, entry.version);
+    if !condition.is_always() && bucket.settings.is_active_active() && !bucket.settings.is_home() {
+        return Err(condition_needs_home("DeleteObjects"));
+    }
     call.access.check_condition(call.catalog(), &key, condition, version).await?;
-    Ok(call.catalog().delete_object(bucket, &key, deletion).await?)
+    let removal = call.catalog().delete_object(bucket, &key, deletion).await?;
+    call.announce_deletion(&entry.key, version, &removal);
+    Ok(removal)
 }
 
 pub(super) fn parse(document: &[u8]) -> Result<(Vec<DeleteEntry>, bool), S3Error> {

@@ -53,6 +53,9 @@ impl GetObjectAttributes {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
+        if self.requested.contains(&"ObjectParts") {
+            permit.fetch_from_origin(call.catalog(), &self.key).await?;
+        }
         let (mut record, served) = permit.read_record(call.catalog(), &self.key).await?;
         permit.check_action(Action::GetObject, &record.settings)?;
         let found = (permit, &self.key);
@@ -84,6 +87,7 @@ impl GetObjectAttributes {
         if wants("ObjectSize") {
             xml.value("ObjectSize", record.size);
         }
+        call.announce_read("Attributes", &record);
         let mut reply = reply::xml(xml);
         reply::last_modified(&mut reply, record.modified);
         version::add_header(&mut reply, &record);

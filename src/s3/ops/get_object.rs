@@ -6,7 +6,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 
-use crate::catalog::{Checksum, ObjectReader, ObjectRecord};
+use crate::catalog::{Checksum, DeliveryState, ObjectReader, ObjectRecord};
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::caller::Caller;
 use crate::s3::access::permission::Action;
@@ -90,6 +90,9 @@ impl GetObject {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
+        if self.needs_parts() {
+            Box::pin(permit.fetch_from_origin(call.catalog(), &self.key)).await?;
+        }
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);
         encryption::unwrap_key(
@@ -99,7 +102,7 @@ impl GetObject {
             &encryption::OBJECT_KEY_HEADERS,
         )
         .await?;
-        let (mut reply, range) = self.response_headers(&call, &reader.head)?;
+        let (mut reply, range) = self.response_headers(&call, &reader.head, &reader.delivery)?;
         reply::served(&mut reply, reader.served);
         if !range.is_empty() {
             let pacer = call.start_download(range.end - range.start)?;
@@ -109,7 +112,14 @@ impl GetObject {
                 None => body,
             };
         }
+        call.announce_read("Get", &reader.head);
         Ok(reply)
+    }
+
+    /// Returns whether the request needs the boundaries of the parts, which an import learns only
+    /// when it copies the object. Until then, part 1 is the whole object.
+    pub(super) fn needs_parts(&self) -> bool {
+        self.part.is_some_and(|part| part > 1)
     }
 
     /// Builds the response headers, and returns them with the byte range for the body.
@@ -120,6 +130,7 @@ impl GetObject {
         &self,
         call: &Call,
         record: &ObjectRecord,
+        delivery: &DeliveryState,
     ) -> Result<(Reply, Range<u64>), S3Error> {
         // An anonymous request must not override response headers. Otherwise, a link could make a
         // browser render a stored image as an HTML page.
@@ -164,6 +175,9 @@ impl GetObject {
             && let Some(expiration) = expiration(bucket, record)
         {
             reply::set(&mut reply, EXPIRATION_HEADER, &expiration);
+        }
+        if let Some(status) = delivery.status(bucket, record) {
+            reply::set(&mut reply, "x-amz-replication-status", status.name());
         }
         Ok((reply, start..end))
     }

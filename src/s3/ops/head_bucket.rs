@@ -2,9 +2,10 @@
 
 use http::StatusCode;
 
+use crate::import::importer_agent;
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
-use crate::s3::error::S3Error;
+use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
@@ -18,6 +19,10 @@ impl HeadBucket {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
+        // An import from the bucket itself would make every miss recurse.
+        if call.request.header("user-agent") == Some(importer_agent(call.bucket()?.id).as_str()) {
+            return Err(Code::InvalidBucketState.into());
+        }
         let mut reply = reply::empty(StatusCode::OK);
         reply::set(&mut reply, "x-amz-bucket-region", &call.shared.region);
         // Report the bucket's default consistency level.

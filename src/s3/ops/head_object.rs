@@ -20,7 +20,11 @@ impl HeadObject {
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
-        let (mut record, served) = permit.read_record(call.catalog(), &self.0.key).await?;
+        if self.0.needs_parts() {
+            Box::pin(permit.fetch_from_origin(call.catalog(), &self.0.key)).await?;
+        }
+        let (mut record, served, delivery) =
+            permit.read_with_delivery(call.catalog(), &self.0.key).await?;
         let found = (permit, &self.0.key);
         encryption::unwrap_key(
             &call,
@@ -29,8 +33,9 @@ impl HeadObject {
             &encryption::OBJECT_KEY_HEADERS,
         )
         .await?;
-        let (mut reply, _) = self.0.response_headers(&call, &record)?;
+        let (mut reply, _) = self.0.response_headers(&call, &record, &delivery)?;
         reply::served(&mut reply, served);
+        call.announce_read("Head", &record);
         Ok(reply)
     }
 }

@@ -31,11 +31,13 @@ const RETENTION: Schema = Schema::of(
 );
 const LEGAL_HOLD: Schema = Schema::of("LegalHold", &[Schema::text("Status")]);
 
-/// Reads the lock of the version that the call's permit selects.
-async fn read(call: &Call, key: &Key) -> Result<(ObjectLock, ServiceLevel), S3Error> {
+/// Reads the lock of the version that the call's permit selects. `event` names the read for
+/// listeners.
+async fn read(call: &Call, key: &Key, event: &str) -> Result<(ObjectLock, ServiceLevel), S3Error> {
     let permit = call.access.target()?;
     lock_headers::check_bucket(permit.bucket_for_lookup())?;
     let (record, served) = permit.read_record(call.catalog(), key).await?;
+    call.announce_read(event, &record);
     Ok((record.lock, served))
 }
 
@@ -60,7 +62,7 @@ impl GetObjectRetention {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (lock, served) = read(&call, &self.0).await?;
+        let (lock, served) = read(&call, &self.0, "GetRetention").await?;
         let retention = lock.retention.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("Retention");
         xml.text("Mode", lock_headers::mode_name(retention.mode));
@@ -96,7 +98,9 @@ impl PutObjectRetention {
         let now = call.catalog().time_for_locks()?;
         let bypass = lock_headers::bypass(&call, self.0.as_str(), permit.version());
         let change = move |lock: ObjectLock| lock.retained(retention, bypass, now);
-        Ok(success_response(&permit.lock(call.catalog(), &self.0, change).await?))
+        let receipt = permit.lock(call.catalog(), &self.0, change).await?;
+        call.announce_write("PutRetention", &receipt.head);
+        Ok(success_response(&receipt))
     }
 }
 
@@ -110,7 +114,7 @@ impl GetObjectLegalHold {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (lock, served) = read(&call, &self.0).await?;
+        let (lock, served) = read(&call, &self.0, "GetLegalHold").await?;
         let hold = lock.hold.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("LegalHold");
         xml.text("Status", lock_headers::hold_name(hold));
@@ -137,7 +141,9 @@ impl PutObjectLegalHold {
         let call = Call { access, ..call };
         let permit = call.access.target()?;
         let change = move |lock: ObjectLock| Ok(ObjectLock { hold, ..lock });
-        Ok(success_response(&permit.lock(call.catalog(), &self.0, change).await?))
+        let receipt = permit.lock(call.catalog(), &self.0, change).await?;
+        call.announce_write("PutLegalHold", &receipt.head);
+        Ok(success_response(&receipt))
     }
 }
 

@@ -48,6 +48,7 @@ impl PutObjectTagging {
         let tags = tagging::from_document(&document, OBJECT_TAGS_MAX)?;
         let permit = call.access.target()?.with_tags(tags.clone());
         let receipt = permit.set_tags(call.catalog(), &self.0, tags).await?;
+        call.announce_write("PutTagging", &receipt.head);
         let mut reply = reply::empty(StatusCode::OK);
         version::add_header(&mut reply, &receipt.head);
         reply::served(&mut reply, receipt.served);
@@ -68,6 +69,7 @@ impl DeleteObjectTagging {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let receipt = permit.set_tags(call.catalog(), &self.0, Tags::default()).await?;
+        call.announce_write("DeleteTagging", &receipt.head);
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
         version::add_header(&mut reply, &receipt.head);
         reply::served(&mut reply, receipt.served);

@@ -50,6 +50,8 @@ impl PutObject {
             None => self.store(&call, body).await?,
             Some(offset) => Box::pin(append_object::append(self, offset, &call, body)).await?,
         };
+        let name = if call.request.form.is_some() { "Post" } else { "Put" };
+        call.announce_write(name, &receipt.head);
         let mut reply = reply::empty(StatusCode::OK);
         reply::etag(&mut reply, &receipt.head.etag);
         reply::checksums(&mut reply, &receipt.head.checksums);

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::catalog::{ChecksumAlgorithm, NewPart};
+use crate::catalog::{ChecksumAlgorithm, NewPart, is_staging_upload};
 use crate::s3::body::{self, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -80,9 +80,14 @@ fn check_algorithm(
 ///
 /// # Errors
 /// Returns `NoSuchUpload` if the value is not a valid upload ID.
-pub(super) fn upload_id(request: &Request) -> Result<UploadId, S3Error> {
+pub(crate) fn upload_id(request: &Request) -> Result<UploadId, S3Error> {
     let text = request.query.get("uploadId").unwrap_or_default();
-    text.parse().map_err(|_| S3Error::new(Code::NoSuchUpload).detail("UploadId", text))
+    // A client must not alter the data of a replica that is being received.
+    let is_allowed = |upload: &UploadId| {
+        !is_staging_upload(*upload) || matches!(request.method.as_str(), "GET" | "DELETE")
+    };
+    let upload = text.parse().ok().filter(is_allowed);
+    upload.ok_or_else(|| S3Error::new(Code::NoSuchUpload).detail("UploadId", text))
 }
 
 /// Parses the `partNumber` parameter.

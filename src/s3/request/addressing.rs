@@ -220,8 +220,12 @@ fn object_headers(method: &Method) -> &'static [&'static str] {
 /// would be harmful.
 fn is_ambiguous(request: &Request) -> bool {
     let mut names = request.query.pairs.iter().map(|(name, _)| name.as_str());
-    let bucket_headers =
-        ["x-amz-bucket-object-lock-enabled", "x-amz-object-ownership", "x-quorate-n"];
+    let bucket_headers = [
+        "x-amz-bucket-object-lock-enabled",
+        "x-amz-object-ownership",
+        "x-quorate-n",
+        "x-quorate-kv",
+    ];
     let creates = bucket_headers.iter().any(|name| request.headers.contains_key(*name));
     match request.method {
         Method::GET => names.all(is_signature_parameter),

@@ -24,7 +24,7 @@ const METADATA_BYTES_MAX: usize = 2048;
 
 /// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
 /// effect.
-const KNOWN_HEADERS: [&str; 71] = [
+const KNOWN_HEADERS: [&str; 72] = [
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -86,6 +86,7 @@ const KNOWN_HEADERS: [&str; 71] = [
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-server-side-encryption-customer-key",
     "x-amz-server-side-encryption-customer-key-md5",
+    "x-amz-skip-destination-validation",
     "x-amz-source-expected-bucket-owner",
     "x-amz-storage-class",
     "x-amz-tagging",
@@ -154,7 +155,7 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
     for (name, value) in &request.headers {
         let name = name.as_str();
         if name.starts_with("x-quorate-")
-            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER].contains(&name)
+            && ![LEVEL_HEADER, REPLICATION_FACTOR_HEADER, KV_MODE_HEADER].contains(&name)
         {
             return Err(S3Error::unsupported_header(name));
         }
@@ -184,6 +185,8 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
 
 /// The header that sets the consistency level of a new bucket or of one request.
 pub(crate) const LEVEL_HEADER: &str = "x-quorate-level";
+/// The header that sets the key-value mode of a new bucket.
+pub(crate) const KV_MODE_HEADER: &str = "x-quorate-kv";
 /// The header that sets the replication factor of a new bucket.
 pub(crate) const REPLICATION_FACTOR_HEADER: &str = "x-quorate-n";
 

@@ -1,6 +1,7 @@
 //! The router, which selects an operation from the method, bucket, key and sub-resource. It does no
 //! I/O.
 
+use crate::bucket_replication::exact::QUERY_PARAMETER;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 
@@ -12,7 +13,9 @@ pub(crate) enum Route {
     HeadBucket,
     DeleteBucket,
     GetBucketSetting,
-    DeleteBucketSetting,
+    GetBucketReplication,
+    PutBucketReplication,
+    DeleteBucketReplication,
     GetBucketAcl,
     PutBucketAcl,
     GetBucketCors,
@@ -37,6 +40,8 @@ pub(crate) enum Route {
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
     DeleteBucketOwnershipControls,
+    GetBucketNotificationConfiguration,
+    PutBucketNotificationConfiguration,
     GetBucketLogging,
     PutBucketLogging,
     GetBucketVersioning,
@@ -50,6 +55,8 @@ pub(crate) enum Route {
     ListObjectsV2,
     ListObjectVersions,
     ListMultipartUploads,
+    ListenBucketNotification,
+    ListenNotification,
     DeleteObjects,
     PutObject,
     CopyObject,
@@ -66,6 +73,7 @@ pub(crate) enum Route {
     PutObjectRetention,
     GetObjectLegalHold,
     PutObjectLegalHold,
+    ReplicateObject,
     RestoreObject,
     CreateMultipartUpload,
     UploadPart,
@@ -125,19 +133,15 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
 ];
 
 /// Bucket settings that can be read but not configured.
-pub(crate) const BUCKET_SETTINGS: [&str; 9] = [
+pub(crate) const BUCKET_SETTINGS: [&str; 7] = [
     "accelerate",
     "analytics",
     "intelligent-tiering",
     "inventory",
     "location",
     "metrics",
-    "notification",
-    "replication",
     "requestPayment",
 ];
-/// The settings in [`BUCKET_SETTINGS`] that also accept a DELETE, which has no effect.
-pub(crate) const DELETABLE_SETTINGS: [&str; 1] = ["replication"];
 
 /// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
 ///
@@ -185,13 +189,28 @@ const MAY_BE_EMPTY: [&str; 17] = [
 
 /// Returns the route of `request`.
 pub(crate) fn route(request: &Request) -> Route {
+    if request.key.is_none() && request.method == "GET" && request.query.has("events") {
+        return listen_route(request);
+    }
     let Ok(sub) = sub_resource(request) else { return Route::Unsupported };
     let method = request.method.as_str();
     match (&request.bucket, &request.key) {
         (None, None) if method == "GET" && sub.is_none() => Route::ListBuckets,
         (None, _) => Route::NotAllowed,
+        _ if method == "POST" && sub.is_none() && request.query.has(QUERY_PARAMETER) => {
+            Route::ReplicateObject
+        }
         (Some(_), None) => bucket_route(request, method, sub),
         (Some(_), Some(_)) => object_route(request, method, sub),
+    }
+}
+
+/// Routes a request for a stream of events. MinIO's clients send its filters even if they are empty.
+fn listen_route(request: &Request) -> Route {
+    match SUB_RESOURCES.iter().any(|name| request.query.has(name)) {
+        true => Route::Unsupported,
+        false if request.bucket.is_some() => Route::ListenBucketNotification,
+        false => Route::ListenNotification,
     }
 }
 
@@ -205,7 +224,6 @@ fn bucket_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("HEAD", None) => Route::HeadBucket,
         ("PUT", None) => Route::CreateBucket,
         ("DELETE", None) => Route::DeleteBucket,
-        ("DELETE", Some(sub)) if DELETABLE_SETTINGS.contains(&sub) => Route::DeleteBucketSetting,
         ("POST", Some("delete")) => Route::DeleteObjects,
         (_, Some(sub)) => setting_route(method, sub),
         ("POST", None) => Route::Unsupported,
@@ -237,8 +255,13 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "lifecycle") => Route::GetBucketLifecycleConfiguration,
         ("PUT", "lifecycle") => Route::PutBucketLifecycleConfiguration,
         ("DELETE", "lifecycle") => Route::DeleteBucketLifecycle,
+        ("GET", "notification") => Route::GetBucketNotificationConfiguration,
+        ("PUT", "notification") => Route::PutBucketNotificationConfiguration,
         ("GET", "logging") => Route::GetBucketLogging,
         ("PUT", "logging") => Route::PutBucketLogging,
+        ("GET", "replication") => Route::GetBucketReplication,
+        ("PUT", "replication") => Route::PutBucketReplication,
+        ("DELETE", "replication") => Route::DeleteBucketReplication,
         ("GET", "versioning") => Route::GetBucketVersioning,
         ("PUT", "versioning") => Route::PutBucketVersioning,
         ("GET", "object-lock") => Route::GetObjectLockConfiguration,

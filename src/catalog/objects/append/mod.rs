@@ -134,17 +134,20 @@ impl AppendedPart {
         if let (Some(encryption), Some(salt)) = (&mut new.encryption, self.salt) {
             let part = |number, size| PartMetadata::new(number, size, Vec::new());
             match &object.parts[..] {
-                _ if object.size == 0 => encryption.salts.clear(),
+                _ if object.size == 0 => (encryption.salts, encryption.sizes) = Default::default(),
                 [] => new.parts.push(part(1, object.size)),
                 parts => new.parts.extend((1..).zip(parts).map(|(at, old)| part(at, old.size))),
             }
             new.parts.push(part(self.number, self.size));
             encryption.salts.push(salt);
+            if !encryption.sizes.is_empty() {
+                encryption.sizes.push(self.size);
+            }
         }
         // The append is a new write of the object's data, like an overwrite.
         new.settings.written = None;
         let (size, etag) = (object.size + self.size, self.etag.clone());
-        StoredObject { size, etag, body, upload: None, data_write: None, ..new }
+        StoredObject { size, etag, body, upload: None, data_write: None, stamps: None, ..new }
     }
 }
 
@@ -167,6 +170,7 @@ impl Catalog {
             );
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
+        self.fetch_from_origin(bucket, key).await?;
         Ok(self.read_append_target(bucket, key).await?)
     }
 

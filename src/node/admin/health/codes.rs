@@ -52,6 +52,26 @@ health_codes! {
         action: "Repair the file or the webhook that the finding names. If the destination is only \
             too slow, raise `audit.webhook_batch_size` or `audit.queue_size`. Dropped lines cannot \
             be recovered.";
+    BucketCopyDiffers = "BUCKET_COPY_DIFFERS", Warning,
+        meaning: "The last comparison of a bucket's copy with its home found keys that differ, \
+            although no change of them was in transit.",
+        action: "Run `quorate site verify` to list the keys. With `--repair`, the sites exchange \
+            them, and the next comparison clears the finding.";
+    BucketFailedOver = "BUCKET_FAILED_OVER", Warning,
+        meaning: "A bucket was failed over, and its former home has not delivered its last writes \
+            yet. The new home keeps every change for that site meanwhile.",
+        action: "Start the failed site. If it is lost, give it up with `quorate site remove`, and \
+            add a copy at another site.";
+    BucketFrozen = "BUCKET_FROZEN", Warning,
+        meaning: "A switch between sites has paused the writes to a bucket for more than 10 \
+            seconds. The pause ends by itself at the timeout of the switch.",
+        action: "Wait for the switch, run the command again to resume it, or end it with \
+            `quorate site switch BUCKET --cancel`.";
+    BucketHomeDown = "BUCKET_HOME_DOWN", Warning,
+        meaning: "The home site of a bucket has not responded for 10 seconds, so the requests that \
+            need the home fail.",
+        action: "Restore the site or the network. If the site is lost, run \
+            `quorate site failover SITE`.";
     BytesMissing = "BYTES_MISSING", Warning,
         meaning: "Some rows refer to object data that is not yet stored on all of their replicas.",
         action: "Start any node that is down. Repair then fetches the data; `quorate repair status` \
@@ -146,6 +166,13 @@ health_codes! {
             mark it out and restore its redundancy. The finding states the reason.",
         action: "Start the member or replace it. `quorate node list` shows the reason for each \
             member.";
+    ImportStalled = "IMPORT_STALLED", Warning,
+        meaning: "The import of a bucket cannot finish. Either its origin is unreachable, in which \
+            case listings and requests for objects that were not copied yet fail with 503, or some \
+            objects cannot be copied or are newer in the origin.",
+        action: "Run `quorate bucket import status NAME`, which shows the error or the keys. Restore \
+            the origin, or upload or delete the listed keys. Then run `quorate bucket import finish \
+            NAME`.";
     LdapUnreachable = "LDAP_UNREACHABLE", Warning,
         meaning: "A node cannot connect to the LDAP server, bind as `ldap.bind_dn` or search for \
             users. LDAP users cannot sign in on that node, but their existing credentials keep \
@@ -257,6 +284,45 @@ health_codes! {
             differs. The finding is critical on the node whose secret is wrong.",
         action: "Restart the misconfigured nodes with the secret of the other members. During a \
             rotation, also set the old secret as `cluster.previous_secret`.";
+    SiteChangesLost = "SITE_CHANGES_LOST", Warning,
+        meaning: "Another site was promoted to principal by force, and did not have the latest \
+            changes to buckets, identities or settings. This site has discarded those changes.",
+        action: "Repeat the changes that `quorate site list` shows, especially deletions of \
+            credentials. Then run `quorate site acknowledge` at this site.";
+    SiteRegistryStale = "SITE_REGISTRY_STALE", Warning,
+        meaning: "This site has not synchronized its buckets, identities and settings with the \
+            principal site for 30 seconds, or cannot apply one of the principal's changes.",
+        action: "Run `quorate site list`, which names the cause.";
+    SiteUnreachable = "SITE_UNREACHABLE", Warning,
+        meaning: "Another site has not responded for 5 seconds. Its buckets are unavailable. If it \
+            is the principal, buckets, identities and settings cannot change.",
+        action: "Restore the site or the network, or correct the site's endpoints with \
+            `quorate site set`. If the site is lost, run `quorate site failover`.";
+    SiteWriteConflicts = "SITE_WRITE_CONFLICTS", Warning,
+        meaning: "A site returned after a failover with writes to keys that the new home had also \
+            written. Its writes lost, and were set aside.",
+        action: "List them with `quorate site conflicts`, recover what you need, and delete them \
+            with `quorate site conflicts --delete --force`.";
+    TargetBacklogFull = "TARGET_BACKLOG_FULL", Warning,
+        meaning: "An event target has reached its limit of pending events. Depending on its \
+            overflow policy, writes that would cause an event are rejected, or their events are \
+            dropped.",
+        action: "Repair the target, or raise its limit with \
+            `quorate target set NAME --backlog-limit NUMBER`.";
+    TargetBacklogHigh = "TARGET_BACKLOG_HIGH", Warning,
+        meaning: "An event target has reached half of its limit of pending events.",
+        action: "Repair the target, or raise its limit with \
+            `quorate target set NAME --backlog-limit NUMBER`.";
+    TargetFailing = "TARGET_FAILING", Warning,
+        meaning: "Deliveries to a target or a site fail, and a change has been pending for more than \
+            10 seconds. Pending changes are retried and are not lost.",
+        action: "Run `quorate target test NAME`. Repair the target, or correct its address or secret \
+            with `quorate target set NAME`.";
+    TargetLagging = "TARGET_LAGGING", Warning,
+        meaning: "A change has been pending for a target or a site for more than 5 minutes, although \
+            recent deliveries succeeded.",
+        action: "Check with `quorate target list` that the backlog shrinks. Otherwise the target is \
+            too slow, or keeps rejecting some keys.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",

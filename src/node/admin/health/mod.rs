@@ -11,9 +11,12 @@ pub(in crate::node) mod disks;
 pub(super) mod healing;
 pub(super) mod node_checks;
 mod objects;
+mod placements;
 pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;
+mod sites;
+mod targets;
 
 #[cfg(test)]
 mod codes_tests;

@@ -31,6 +31,8 @@ impl Node {
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
         findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(disks::findings(peers));
+        findings.extend(self.site_findings());
+        findings.extend(self.placement_findings());
         let is_reported_at_capacity = |node: &&NodeStatus| {
             let is_same_node_at_capacity =
                 |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
@@ -48,6 +50,7 @@ impl Node {
         findings.extend(vault::findings(peers));
         findings.extend(crate::node::audit::findings(peers));
         findings.extend(federation::findings(peers));
+        findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
         findings.extend(packing_finding(peers));

@@ -5,7 +5,7 @@ use super::pattern::Pattern;
 /// Actions that a bucket policy may name, without the `s3:` prefix (AWS service authorization
 /// reference). The list includes actions that this release does not implement. Requests for
 /// unimplemented actions are rejected regardless of the policy.
-const ACTIONS: [&str; 76] = [
+const ACTIONS: [&str; 80] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "CreateBucket",
@@ -54,6 +54,7 @@ const ACTIONS: [&str; 76] = [
     "ListBucketMultipartUploads",
     "ListBucketVersions",
     "ListMultipartUploadParts",
+    "ListenBucketNotification",
     "PutAccelerateConfiguration",
     "PutAnalyticsConfiguration",
     "PutBucketAcl",
@@ -81,6 +82,9 @@ const ACTIONS: [&str; 76] = [
     "PutObjectVersionAcl",
     "PutObjectVersionTagging",
     "PutReplicationConfiguration",
+    "ReplicateDelete",
+    "ReplicateObject",
+    "ReplicateTags",
     "RestoreObject",
 ];
 

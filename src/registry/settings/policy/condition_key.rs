@@ -102,6 +102,12 @@ pub trait ConditionContext {
     /// Returns the values of a condition key. The list is empty if the request lacks the key.
     /// Returns `None` if the values are not known yet.
     fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>>;
+
+    /// Returns whether the request concerns every resource that starts with the request's resource.
+    /// An `Allow` must then cover all of them, and a `Deny` applies if it could match any of them.
+    fn is_for_prefix(&self) -> bool {
+        false
+    }
 }
 
 /// Supported condition keys, in lowercase, with the property that each refers to.

@@ -143,6 +143,11 @@ impl Pattern {
         self.0.iter().any(|token| matches!(token, Token::Variable(ConditionKey::Named(_), _)))
     }
 
+    /// Returns whether the pattern ends with `*`, so that it matches every extension of a match.
+    pub(super) fn is_open_ended(&self) -> bool {
+        self.0.last() == Some(&Token::AnyString)
+    }
+
     /// Returns whether the pattern matches exactly one string.
     pub(super) fn is_fixed(&self) -> bool {
         self.0.iter().all(|token| matches!(token, Token::Text(_)))

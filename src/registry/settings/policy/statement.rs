@@ -225,9 +225,20 @@ impl Statement {
         self.principals.matches(matches_caller)
             && self.actions.matches(|pattern| pattern.matches_text(request.action, request.facts))
             && request.resource.map_or(unknown == IfUnknown::Holds, |resource| {
-                self.resources.matches(|pattern| pattern.matches_text(resource, request.facts))
+                self.resources.matches(|pattern| self.lists(pattern, resource, request))
             })
             && self.conditions.iter().all(|condition| condition.holds(request.facts, unknown))
+    }
+
+    /// Returns whether one of the statement's resource patterns counts as a match for `resource`.
+    fn lists(&self, pattern: &Pattern, resource: &str, request: &PolicyQuery<'_>) -> bool {
+        if !request.facts.is_for_prefix() {
+            return pattern.matches_text(resource, request.facts);
+        }
+        match (self.effect == Effect::Deny) == self.resources.is_inverted {
+            true => pattern.is_open_ended() && pattern.matches_text(resource, request.facts),
+            false => pattern.may_match_prefix(resource),
+        }
     }
 
     /// Returns whether the statement grants access to the public.

@@ -1,0 +1,69 @@
+//! Tests for the rules that keep an import from overwriting or reviving keys. Each test detects a
+//! planted bug.
+
+use std::sync::Arc;
+
+use quorate::catalog::{DeletionRequest, OriginObject, WriteCondition};
+use quorate::env::UnixMillis;
+use quorate::registry::BucketRecord;
+use quorate::registry::settings::{Purpose, SubscriptionRules};
+use quorate::replication::Level;
+
+use crate::harness::{TestCluster, TextBody, key, with_cluster};
+
+/// Starts an import from each of `origins`, ends any other import, and returns the bucket.
+async fn set_imports(harness: &TestCluster, origins: &[&str]) -> Arc<BucketRecord> {
+    let node = harness.node(1);
+    let change = node.directory.change_settings_fenced(&harness.bucket, |settings| {
+        let imports = origins.iter().map(|name| ((*name).to_owned(), SubscriptionRules::Import));
+        settings.subscriptions.replace(Purpose::Import, imports.collect());
+        Ok(())
+    });
+    Box::pin(change).await.unwrap()
+}
+
+/// Stores the origin's object as a copy that started with `bucket`, and returns whether it was
+/// stored.
+async fn copy(harness: &TestCluster, bucket: &BucketRecord, name: &str) -> bool {
+    let object = OriginObject::listed(6, "etag".to_owned(), UnixMillis(1_000));
+    let (node, key, mut body) = (harness.node(3), key(name), TextBody::new("origin"));
+    Box::pin(node.catalog.store_imported(bucket, &key, object, &mut body)).await.unwrap()
+}
+
+async fn delete(harness: &TestCluster, bucket: &BucketRecord, name: &str) {
+    let (node, key) = (harness.node(2), key(name));
+    Box::pin(node.catalog.delete_object(bucket, &key, DeletionRequest::default())).await.unwrap();
+}
+
+#[test]
+fn copy_never_replaces_a_write_or_a_deletion() {
+    with_cluster(90, Level::Strong, |harness| async move {
+        let bucket = set_imports(&harness, &["origin"]).await;
+        Box::pin(harness.put(1, "written", "client", WriteCondition::Always)).await.unwrap();
+        delete(&harness, &bucket, "deleted").await;
+        // Tombstones are purged several times during this wait.
+        harness.sleep(300).await;
+
+        assert!(!copy(&harness, &bucket, "written").await);
+        assert!(!copy(&harness, &bucket, "deleted").await);
+        assert!(copy(&harness, &bucket, "vacant").await);
+        assert_eq!(harness.text(2, "written").await.as_deref(), Some("client"));
+        assert_eq!(harness.text(2, "deleted").await, None);
+        assert_eq!(
+            harness.get(2, "vacant").await.unwrap(),
+            ("origin".to_owned(), "etag".to_owned())
+        );
+    });
+}
+
+#[test]
+fn copy_in_flight_at_the_end_of_the_import_is_rejected() {
+    with_cluster(91, Level::Strong, |harness| async move {
+        let importing = set_imports(&harness, &["origin"]).await;
+        let ended = set_imports(&harness, &[]).await;
+        delete(&harness, &ended, "deleted").await;
+
+        assert!(!copy(&harness, &importing, "deleted").await);
+        assert_eq!(harness.text(2, "deleted").await, None);
+    });
+}

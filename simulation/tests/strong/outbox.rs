@@ -1,0 +1,267 @@
+//! Tests for the rules of the outbox. Each test detects at least one planted bug.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
+use quorate::catalog::{
+    BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
+    ObjectSettings, OverflowPolicy, WriteCondition,
+};
+use quorate::registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};
+use quorate::registry::{BucketRecord, Versioning};
+use quorate::replication::Level;
+use quorate::store::Family;
+use quorate_simulation::coverage::ArmedCrash;
+
+use crate::harness::{TestCluster, id, key, with_cluster};
+
+/// The number of pending events at which the target blocks writes.
+const PENDING_MAX: u64 = 200;
+
+/// A target that records the key, the kind and the size of each event.
+#[derive(Default)]
+struct Target {
+    is_down: AtomicBool,
+    events: Mutex<Vec<(String, EventKind, u64)>>,
+}
+
+#[async_trait]
+impl Delivery for Target {
+    async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
+        if self.is_down.load(Ordering::Relaxed) || request.key.as_str().starts_with("poison") {
+            return Err(DeliveryError::Retry("rejected".to_owned()));
+        }
+        let summary = &request.change.summary;
+        self.events.lock().push((request.key.to_string(), summary.kind, summary.size));
+        Ok(())
+    }
+
+    fn backlog_limit(&self, _target: &str) -> Option<BacklogLimit> {
+        Some(BacklogLimit { pending_max: PENDING_MAX, policy: OverflowPolicy::Block })
+    }
+}
+
+impl Target {
+    /// Subscribes a new target to the bucket. The harness keeps its outdated bucket record, as a
+    /// gateway would that missed the change.
+    async fn subscribe(harness: &TestCluster) -> Arc<Self> {
+        let target = Arc::new(Self::default());
+        (1..=3).for_each(|number| harness.node(number).start_dispatcher(target.clone()));
+        let rule = NotificationRule { events: vec!["s3:*".to_owned()], ..<_>::default() };
+        set_rules(harness, vec![("t".to_owned(), SubscriptionRules::Notification(vec![rule]))])
+            .await;
+        target
+    }
+
+    fn set_down(&self, is_down: impl Into<bool>) {
+        self.is_down.store(is_down.into(), Ordering::Relaxed);
+    }
+
+    fn kinds(&self) -> Vec<EventKind> {
+        self.events.lock().iter().map(|(_, kind, _)| *kind).collect()
+    }
+}
+
+async fn set_rules(harness: &TestCluster, rules: Vec<(String, SubscriptionRules)>) {
+    let node = harness.node(1);
+    let change = node.directory.change_settings_fenced(&harness.bucket, |settings| {
+        settings.subscriptions.replace(Purpose::Notification, rules.clone());
+        Ok(())
+    });
+    change.await.unwrap();
+}
+
+fn current_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
+    harness.node(1).directory.bucket_by_id(harness.bucket.id).unwrap()
+}
+
+async fn put(harness: &TestCluster, via: u8, name: &str, size: usize) {
+    let current =
+        TestCluster { cluster: Arc::clone(&harness.cluster), bucket: current_bucket(harness) };
+    Box::pin(current.put(via, name, &"x".repeat(size), WriteCondition::Always)).await.unwrap();
+}
+
+async fn delete(harness: &TestCluster, name: &str) {
+    let (node, bucket, key) = (harness.node(2), current_bucket(harness), key(name));
+    Box::pin(node.catalog.delete_object(&bucket, &key, DeletionRequest::default())).await.unwrap();
+}
+
+fn rows_in(harness: &TestCluster, family: Family) -> usize {
+    let count =
+        |number| harness.cluster.rows(id(number)).keys().filter(|it| it.0 == family).count();
+    (1..=3).map(count).sum()
+}
+
+#[test]
+fn gateway_with_an_outdated_bucket_record_causes_an_event() {
+    with_cluster(80, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        Box::pin(harness.put(2, "k", "xxx", WriteCondition::Always)).await.unwrap();
+        delete(&harness, "missing").await;
+        harness.sleep(5).await;
+
+        assert_eq!(*target.events.lock(), [("k".to_owned(), EventKind::Put, 3)]);
+    });
+}
+
+#[test]
+fn hot_key_keeps_every_event_in_order_while_the_target_is_down() {
+    with_cluster(81, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        target.set_down(true);
+        for size in 1..=70 {
+            put(&harness, u8::try_from(size % 3 + 1).unwrap(), "hot", size).await;
+        }
+        harness.sleep(5).await;
+        let report = harness.node(3).catalog.backlogs(None).await.unwrap();
+        assert_eq!(report.backlogs.iter().map(|it| it.pending).sum::<u64>(), 70);
+        target.set_down(false);
+        harness.sleep(20).await;
+
+        let sizes: Vec<u64> = target.events.lock().iter().map(|(.., size)| *size).collect();
+        assert_eq!(sizes, (1..=70).collect::<Vec<u64>>());
+        harness.sleep(300).await;
+        assert_eq!(rows_in(&harness, Family::Versions), 0, "overflow rows must be purged");
+    });
+}
+
+#[test]
+fn deletion_is_not_purged_before_it_is_delivered() {
+    with_cluster(82, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        target.set_down(true);
+        put(&harness, 1, "k", 1).await;
+        delete(&harness, "k").await;
+        harness.sleep(300).await;
+        let bucket = current_bucket(&harness);
+        assert!(harness.node(1).directory.delete_bucket(&bucket).await.is_err());
+        target.set_down(false);
+        harness.sleep(300).await;
+
+        assert_eq!(target.kinds(), [EventKind::Put, EventKind::Delete]);
+        assert_eq!(rows_in(&harness, Family::Objects), 0);
+    });
+}
+
+#[test]
+fn acknowledgement_does_not_change_the_modification_time() {
+    with_cluster(83, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        let head = async || {
+            harness.node(3).catalog.head_object(&harness.bucket, &key("k"), None).await.unwrap().0
+        };
+        target.set_down(true);
+        put(&harness, 1, "k", 5).await;
+        let before = head().await;
+        harness.sleep(5).await;
+        target.set_down(false);
+        harness.sleep(20).await;
+
+        assert_eq!(target.kinds(), [EventKind::Put]);
+        assert_eq!(head().await, before);
+        assert_eq!(harness.text(2, "k").await.unwrap(), "xxxxx");
+    });
+}
+
+#[test]
+fn write_that_only_an_isolated_replica_accepted_has_no_event() {
+    with_cluster(84, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
+        // The writes are in all stages of their rounds when their gateway is cut off.
+        let write = async |number: u32| {
+            time.sleep(step * number).await;
+            let name = number.to_string();
+            drop(Box::pin(harness.put(1, &name, "a", WriteCondition::Always)).await);
+        };
+        let isolate = async {
+            time.sleep(step * 150).await;
+            harness.isolate(1);
+        };
+        join(join_all((0..150).map(write)), isolate).await;
+        harness.sleep(30).await;
+        let mut happened = Vec::new();
+        for name in (0..150).map(|number| number.to_string()) {
+            let absent = Box::pin(harness.put(2, &name, "bb", WriteCondition::Absent)).await;
+            happened.extend(matches!(absent, Err(CatalogError::ConditionFailed)).then_some(name));
+        }
+        (2..=3).for_each(|other| harness.heal(1, other));
+        harness.sleep(60).await;
+
+        let events = target.events.lock().clone();
+        let mut reported: Vec<_> =
+            events.into_iter().filter(|it| it.2 == 1).map(|it| it.0).collect();
+        reported.sort();
+        reported.dedup();
+        happened.sort();
+        assert!((1..150).contains(&happened.len()), "{happened:?}");
+        assert_eq!(reported, happened);
+    });
+}
+
+#[test]
+fn void_deletion_of_a_version_has_no_event() {
+    with_cluster(85, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        harness
+            .node(1)
+            .directory
+            .set_versioning(&harness.bucket, Versioning::Enabled)
+            .await
+            .unwrap();
+        let (bucket, catalog) = (current_bucket(&harness), harness.node(2).catalog.clone());
+        target.set_down(true);
+        put(&harness, 1, "k", 1).await;
+        let version = catalog.head_object(&bucket, &key("k"), None).await.unwrap().0.version;
+        let point = "version deleted, object record not checked";
+        harness.cluster.coverage().arm(ArmedCrash { node: id(3), point });
+        let (node, deleted) = (harness.node(3), Arc::clone(&bucket));
+        let tasks = Arc::clone(&node.seams.tasks);
+        let deletion = async move {
+            let request = DeletionRequest { version, ..DeletionRequest::default() };
+            drop(Box::pin(node.catalog.delete_object(&deleted, &key("k"), request)).await);
+        };
+        tasks.spawn("deletion", Box::pin(deletion)).detach();
+        harness.sleep(20).await;
+        assert!(harness.cluster.node(id(3)).is_none());
+        // Any change of the current version makes the interrupted deletion void.
+        let keep = Arc::new(|settings: &ObjectSettings| Ok(settings.clone()));
+        Box::pin(catalog.change_object_settings(&bucket, &key("k"), version, keep)).await.unwrap();
+        target.set_down(false);
+        harness.sleep(30).await;
+
+        assert_eq!(harness.text(1, "k").await.unwrap(), "x");
+        assert_eq!(target.kinds(), [EventKind::Put]);
+    });
+}
+
+#[test]
+fn rejected_keys_delay_no_other_key_until_the_backlog_is_full() {
+    with_cluster(86, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        for number in 1..PENDING_MAX {
+            put(&harness, 1, &format!("poison/{number}"), 1).await;
+        }
+        harness.sleep(20).await;
+        put(&harness, 2, "good", 1).await;
+        harness.sleep(8).await;
+        assert_eq!(target.kinds(), [EventKind::Put]);
+
+        put(&harness, 1, "poison/last", 1).await;
+        harness.sleep(15).await;
+        let blocked = Box::pin(harness.put(3, "late", "x", WriteCondition::Always)).await;
+        assert!(matches!(blocked, Err(CatalogError::SlowDown { .. })), "{blocked:?}");
+
+        // Removing the subscription discards its events.
+        set_rules(&harness, Vec::new()).await;
+        harness.sleep(30).await;
+        let is_indexed =
+            |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
+        assert!(!(1..=3).any(is_indexed));
+        assert_eq!(target.kinds(), [EventKind::Put]);
+    });
+}

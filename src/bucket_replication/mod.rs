@@ -1,0 +1,23 @@
+//! Bucket replication: asynchronous copies of a bucket's objects on another S3 endpoint.
+//!
+//! The outbox in `catalog/` records each change together with the write, and its dispatcher calls
+//! the [`Replicator`] to apply the change at the destination. Another Quorate cluster receives exact
+//! replicas (`exact/`), and any other endpoint receives plain S3 requests (`plain/`). The backfill
+//! queues objects that are older than a rule, and a verification compares both sides.
+
+mod backfill;
+pub mod exact;
+mod metrics;
+mod plain;
+mod replicator;
+mod reports;
+mod status;
+mod verification;
+
+pub use backfill::{BackfillProgress, backfill_worker};
+pub use replicator::Replicator;
+pub use reports::{
+    ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification, ReplicationMode,
+    ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
+};
+pub use status::ReplicatorError;

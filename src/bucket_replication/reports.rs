@@ -1,0 +1,146 @@
+//! The reports on bucket replication that the admin API returns.
+
+use serde::{Deserialize, Serialize};
+
+use super::backfill::BackfillProgress;
+
+/// The maximum number of differences that a comparison lists. All differences are counted.
+pub(super) const LISTED_DIFFERENCES_MAX: usize = 1000;
+
+/// The protocol with which a bucket is replicated to a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplicationMode {
+    /// The target is a Quorate cluster, and replicas keep their version IDs and dates.
+    Exact,
+    /// The target receives plain S3 requests.
+    Plain,
+}
+
+/// The state of the replication of one bucket to one target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationState {
+    /// The name of the source bucket.
+    pub bucket: String,
+    /// The name of the target.
+    pub target: String,
+    /// The protocol; `null` if the target did not respond.
+    pub mode: Option<ReplicationMode>,
+    /// The number of enabled rules.
+    pub rules: u64,
+    /// The number of changes that the target has not acknowledged.
+    pub pending: u64,
+    /// The age of the oldest pending change, in seconds.
+    pub lag_seconds: u64,
+    /// The error of the latest delivery or connection attempt; `null` if it succeeded.
+    pub last_error: Option<String>,
+    /// The progress of the scan for existing objects; `null` if no scan is needed.
+    pub backfill: Option<BackfillProgress>,
+    /// Whether the backfill has finished and every acknowledged write has been delivered or has
+    /// failed permanently.
+    pub caught_up: bool,
+}
+
+/// The state of bucket replication.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationReport {
+    /// One entry for each bucket and target.
+    pub replications: Vec<ReplicationState>,
+    /// The number of members that did not respond. Their pending changes are not counted.
+    pub unresponsive_nodes: u64,
+}
+
+/// The way in which an object differs at the destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplicaMismatch {
+    /// Only the source has the object.
+    Missing,
+    /// Only the destination has the object.
+    Extra,
+    /// The destination has other data or metadata.
+    Different,
+}
+
+/// An object on which the source and the destination disagree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaDifference {
+    /// The object key.
+    pub key: String,
+    /// The version ID; `null` unless versions were compared.
+    pub version_id: Option<String>,
+    /// The way in which the object differs.
+    pub kind: ReplicaMismatch,
+}
+
+/// The comparison of a bucket with one target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaComparison {
+    /// The name of the target.
+    pub target: String,
+    /// The protocol; `null` if the target did not respond. The mode `exact` compares all versions,
+    /// and `plain` compares the current objects.
+    pub mode: Option<ReplicationMode>,
+    /// Whether missing and different objects are queued for replication.
+    pub repair: bool,
+    /// The number of objects or versions that the rules select at the source.
+    pub source_objects: u64,
+    /// The number of objects or versions that the rules select at the destination.
+    pub destination_objects: u64,
+    /// The number of objects or versions that differ.
+    pub differing: u64,
+    /// The number of objects or versions that differ because a change is still pending. They are
+    /// not included in `differing`.
+    pub pending: u64,
+    /// The number of objects that only the destination has, under rules that do not replicate
+    /// deletions. They are not included in `differing`.
+    pub retained: u64,
+    /// The number of objects or versions that were queued for a repair.
+    pub queued: u64,
+    /// The first 1,000 differences.
+    pub differences: Vec<ReplicaDifference>,
+    /// The reason that the comparison stopped early; `null` if it finished.
+    pub error: Option<String>,
+}
+
+impl ReplicaComparison {
+    pub(super) fn add(&mut self, difference: ReplicaDifference) {
+        self.differing += 1;
+        if self.differences.len() < LISTED_DIFFERENCES_MAX {
+            self.differences.push(difference);
+        }
+    }
+}
+
+/// The verification of a bucket against its replication targets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaVerification {
+    /// The name of the source bucket.
+    pub bucket: String,
+    /// The start time, in Unix milliseconds.
+    pub started_unix_ms: u64,
+    /// Whether the verification is still running.
+    pub running: bool,
+    /// Whether the verification has finished without an error, a difference or a pending object.
+    pub in_sync: bool,
+    /// The comparisons that have ended.
+    pub targets: Vec<ReplicaComparison>,
+}
+
+/// The parameters of a verification.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct VerifyReplicasRequest {
+    /// The only target to compare with; `null` for all targets of the bucket.
+    pub target: Option<String>,
+    /// Whether to queue the objects that a destination lacks or stores differently.
+    pub repair: bool,
+}
+
+/// The parameters of a resync.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ResyncRequest {
+    /// The only target to resync; `null` for all targets of the bucket.
+    pub target: Option<String>,
+}

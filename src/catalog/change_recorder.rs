@@ -1,0 +1,399 @@
+//! The change recorder, which derives the outbox of a new row from the row that it replaces. It
+//! runs inside Paxos rounds and performs no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::causality::HybridTime;
+use crate::env::UnixMillis;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::registry::BucketRecord;
+use crate::registry::settings::{
+    BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, Subscription, Tags,
+};
+use crate::types::Key;
+
+use super::change_stamper::{ChangeStamper, raise_null_floor};
+use super::error::CatalogError;
+use super::outbox_state::{DROPPED, OverflowPolicy};
+use super::rows::{
+    ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionId, VersionName, VersionRow,
+    VersionState,
+};
+use super::service::Catalog;
+use super::write_context::WriteContext;
+
+/// The meaning of an update of an object record for subscribers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// The update stores a new object, a delete marker or a tombstone.
+    #[default]
+    Write,
+    /// The update keeps the object's data. It causes an event if clients can see a difference.
+    Metadata,
+    /// The update only completes a change that another row records with the given sequencer.
+    RecordedElsewhere(u64),
+    /// The update applies a change of another cluster, which has its own stamps.
+    Replica(Box<ReplicaEffect>),
+}
+
+/// The meaning of an update that applies a change of another cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ReplicaEffect {
+    /// The kind of the event, if the update adds or deletes an object or a version.
+    pub(super) kind: Option<EventKind>,
+    /// Whether the update changes metadata, in which case the kind of the event is inferred.
+    pub(super) changes_metadata: bool,
+    /// The version that the change concerns, which may not be the current version.
+    pub(super) version: Option<VersionId>,
+    /// The object that was added or deleted, if the row does not hold it.
+    pub(super) object: Option<StoredObject>,
+    /// The stamps of a deletion.
+    pub(super) deleted: Option<Stamps>,
+    /// The name of a deleted `null` version.
+    pub(super) null_floor: Option<VersionName>,
+}
+
+/// The reason that a subscribed row was not written.
+#[derive(Debug)]
+pub(super) enum RecordError {
+    /// The outbox must first move its entries to an overflow row.
+    OutboxFull,
+    /// The write was rejected.
+    Rejected(CatalogError),
+}
+
+impl From<CatalogError> for RecordError {
+    fn from(error: CatalogError) -> Self {
+        Self::Rejected(error)
+    }
+}
+
+/// A change that is about to be added to an outbox.
+struct Draft<'a> {
+    kind: EventKind,
+    version: Option<VersionId>,
+    /// The object before the change.
+    before: Option<&'a StoredObject>,
+    /// The object after the change.
+    after: Option<&'a StoredObject>,
+    is_version_deletion: bool,
+}
+
+/// The inputs from which one write derives its outbox entry.
+pub(super) struct ChangeRecorder {
+    settings: Arc<BucketSettings>,
+    is_versioned: bool,
+    key: Key,
+    context: Arc<WriteContext>,
+    /// The lower bound of the sequencer, and the time of the change.
+    times: (HybridTime, UnixMillis),
+    /// The targets whose backlog has reached its limit.
+    overflowing: Arc<BTreeMap<String, OverflowPolicy>>,
+    /// The targets for which the latest attempt dropped its event.
+    dropped: Mutex<Vec<String>>,
+    /// The source of the write's stamp, if other clusters receive the bucket's objects.
+    stamper: Option<ChangeStamper>,
+}
+
+impl Catalog {
+    /// Returns the recorder for a write whose sequencer must be at least `floor`.
+    pub(super) fn change_recorder(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        floor: HybridTime,
+    ) -> Arc<ChangeRecorder> {
+        Arc::new(ChangeRecorder {
+            settings: Arc::clone(&bucket.settings),
+            is_versioned: bucket.is_versioned(),
+            key: key.clone(),
+            context: self.context.clone().unwrap_or_default(),
+            times: (floor, self.coordinator.site().clock.wall()),
+            overflowing: self.outbox.overflowing.load_full(),
+            dropped: Mutex::default(),
+            stamper: self.change_stamper(bucket, floor),
+        })
+    }
+}
+
+impl ChangeRecorder {
+    /// Returns the outbox of the object record `new`, which replaces `current`, and stamps `new`.
+    pub(super) fn for_object(
+        &self,
+        current: Option<&ObjectRow>,
+        new: &mut ObjectRow,
+        effect: &Effect,
+    ) -> Result<Outbox, RecordError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let before = current.and_then(|row| row.object.as_ref());
+        let kind = match (effect, &new.object) {
+            (Effect::RecordedElsewhere(sequencer), _) => {
+                outbox.sequencer = outbox.sequencer.max(*sequencer);
+                None
+            }
+            (Effect::Replica(replica), after) => self.replica_kind(replica, before, after.as_ref()),
+            (Effect::Metadata, after) => self.metadata_kind(before, after.as_ref()),
+            (Effect::Write, Some(object)) => Some(self.creation_kind(object)),
+            (Effect::Write, None) if new.version_state.is_some() => Some(self.marker_kind()),
+            (Effect::Write, None) => Some(self.deletion_kind()),
+        };
+        self.stamp_record((current, new), (effect, kind), &mut outbox);
+        let is_removal = new.object.is_none() && new.version_state.is_none();
+        if is_removal && matches!(effect, Effect::RecordedElsewhere(_)) {
+            self.retain_for_import(&mut outbox);
+        }
+        let Some(kind) = kind else { return Ok(outbox) };
+        let (version, before, after) = match effect {
+            // The replica is in its own row, and may be older than the current version.
+            Effect::Replica(it) if it.object.is_some() => (it.version, None, it.object.as_ref()),
+            Effect::Replica(it) if kind.is_deletion() => (it.version, before, None),
+            _ => (new.version_state.as_ref().map(VersionState::id), before, new.object.as_ref()),
+        };
+        let count = outbox.entries.len();
+        let was_full = outbox.is_full();
+        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion: false })?;
+        match was_full && outbox.entries.len() > count {
+            true => Err(RecordError::OutboxFull),
+            false => Ok(outbox),
+        }
+    }
+
+    /// Records the deletion of a key's last version in its object record, which is the only row
+    /// that an import consults.
+    fn retain_for_import(&self, outbox: &mut Outbox) {
+        for import in self.settings.subscriptions.of(Purpose::Import) {
+            if outbox.pending(import.id).next().is_none() {
+                let summary = ChangeSummary::bare(EventKind::Delete, None);
+                outbox.push(self.times, vec![import.id], summary);
+            }
+        }
+    }
+
+    /// Stores the stamps of a change in the object record `new` and in its outbox.
+    fn stamp_record(
+        &self,
+        (current, new): (Option<&ObjectRow>, &mut ObjectRow),
+        (effect, kind): (&Effect, Option<EventKind>),
+        outbox: &mut Outbox,
+    ) {
+        if self.stamper.is_some() || self.context.is_replica() {
+            raise_null_floor(current, new, outbox);
+        }
+        match (effect, &self.stamper) {
+            (Effect::Replica(replica), _) => {
+                outbox.deleted = replica.deleted.map(Box::new).or(outbox.deleted.take());
+                outbox.null_floor = outbox.null_floor.max(replica.null_floor);
+            }
+            (Effect::Write, Some(stamper)) => stamper.stamp_write(current, new, outbox),
+            (Effect::Metadata, Some(stamper))
+                if kind.is_some_and(EventKind::is_metadata_change) =>
+            {
+                let written = current.map(ObjectRow::written).unwrap_or_default();
+                new.object.iter_mut().for_each(|object| stamper.stamp_metadata(object, written));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the outbox of the version row `new`, which replaces `current`, and stamps `new`.
+    /// `deleted` is the object that the update deletes, if any. The object record may still hold
+    /// that object, in which case the deletion can be void. The dispatcher checks this before it
+    /// delivers the entry.
+    pub(super) fn for_version(
+        &self,
+        (current, new): (Option<&VersionRow>, &mut VersionRow),
+        version: VersionId,
+        deleted: Option<&StoredObject>,
+    ) -> Result<Outbox, CatalogError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let before = current.and_then(VersionRow::object).or(deleted);
+        let kind = if new.stored.is_none() {
+            drop_void_deletions(&mut outbox);
+            outbox.deleted = self.stamper.map(|it| Box::new(it.stamps_of_deletion(before)));
+            Some(self.deletion_kind())
+        } else {
+            self.metadata_kind(before, new.object())
+        };
+        if let Some(stamper) =
+            self.stamper.filter(|_| kind.is_some_and(EventKind::is_metadata_change))
+        {
+            stamper.stamp_version(new);
+        }
+        self.add_to_version(outbox, kind, (Some(version), before), new)
+    }
+
+    /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
+    pub(super) fn for_received_version(
+        &self,
+        (current, new): (Option<&VersionRow>, &VersionRow),
+        effect: &ReplicaEffect,
+    ) -> Result<Outbox, CatalogError> {
+        let mut outbox = carried(current.and_then(|row| row.outbox.as_deref()));
+        let before = current.and_then(VersionRow::object).or(effect.object.as_ref());
+        let repeats = current.is_some_and(|row| row.stored.is_none() && row.source == new.source);
+        if new.stored.is_none() && !repeats {
+            drop_void_deletions(&mut outbox);
+        }
+        outbox.deleted = effect.deleted.map(Box::new);
+        let kind = self.replica_kind(effect, before, new.object());
+        self.add_to_version(outbox, kind, (effect.version, before), new)
+    }
+
+    fn add_to_version(
+        &self,
+        mut outbox: Outbox,
+        kind: Option<EventKind>,
+        (version, before): (Option<VersionId>, Option<&StoredObject>),
+        new: &VersionRow,
+    ) -> Result<Outbox, CatalogError> {
+        let Some(kind) = kind else { return Ok(outbox) };
+        let (is_version_deletion, after) = (new.stored.is_none(), new.object());
+        // A version row has no overflow rows. Its one deletion is always accepted.
+        if outbox.is_full() && !is_version_deletion {
+            let reason = "too many changes of this version have not been delivered yet; check the \
+                          bucket's targets with 'quorate target list'";
+            return Err(CatalogError::SlowDown { reason: reason.to_owned() });
+        }
+        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion })?;
+        Ok(outbox)
+    }
+
+    fn replica_kind(
+        &self,
+        effect: &ReplicaEffect,
+        before: Option<&StoredObject>,
+        after: Option<&StoredObject>,
+    ) -> Option<EventKind> {
+        if effect.changes_metadata { self.metadata_kind(before, after) } else { effect.kind }
+    }
+
+    /// Counts the events that the committed write dropped.
+    pub(super) fn count_dropped(&self) {
+        for target in self.dropped.lock().drain(..) {
+            DROPPED.with_label_values(&[target]).inc();
+        }
+    }
+
+    /// Adds an entry for the subscriptions that select the change, if there are any.
+    fn add(&self, outbox: &mut Outbox, draft: &Draft<'_>) -> Result<(), CatalogError> {
+        if let Some(reason) = self.settings.write_refusal(&self.context.source)
+            && !is_planted(Mutation::SiteAccessIgnored)
+        {
+            return Err(CatalogError::SlowDown { reason });
+        }
+        let subscribers = self.subscribers(draft)?;
+        if subscribers.is_empty() {
+            return Ok(());
+        }
+        let mut summary = ChangeSummary::bare(draft.kind, draft.version);
+        if let Some(object) = draft.after {
+            (summary.size, summary.etag) = (object.size, object.etag.clone());
+        }
+        let (notified, replicated): (Vec<&Subscription>, Vec<_>) =
+            subscribers.iter().partition(|it| it.purpose() == Purpose::Notification);
+        if !notified.is_empty() {
+            let is_reported = |(name, _): &&(String, String)| {
+                name == "content-type" || name.starts_with("x-amz-meta-")
+            };
+            let headers = draft.after.iter().flat_map(|object| &object.headers);
+            summary.headers = headers.filter(is_reported).cloned().collect();
+            summary.requester.clone_from(&self.context.requester);
+        }
+        if !self.is_versioned {
+            replicated.iter().for_each(|subscription| outbox.coalesce(subscription.id));
+        }
+        outbox.push(self.times, subscribers.iter().map(|it| it.id).collect(), summary);
+        Ok(())
+    }
+
+    /// Returns the subscriptions that select the change and have capacity for it.
+    fn subscribers(&self, draft: &Draft<'_>) -> Result<Vec<&Subscription>, CatalogError> {
+        let (subscriptions, no_tags) = (&self.settings.subscriptions, Tags::default());
+        let change = ObjectChange {
+            kind: draft.kind,
+            key: self.key.as_str(),
+            tags: draft.after.or(draft.before).map_or(&no_tags, |object| &object.settings.tags),
+            is_version_deletion: draft.is_version_deletion,
+            // During an import, a missing object may still exist in the origin.
+            is_observable: draft.after.or(draft.before).is_some()
+                || draft.version.is_some()
+                || subscriptions.of(Purpose::Import).next().is_some(),
+            source: &self.context.source,
+        };
+        let (mut selected, mut dropped) = (Vec::new(), Vec::new());
+        for subscription in subscriptions.iter().filter(|it| it.selects(&change)) {
+            let target = &subscription.target;
+            let is_limited = subscription.purpose() == Purpose::Notification;
+            match self.overflowing.get(target).filter(|_| is_limited) {
+                None => selected.push(subscription),
+                Some(OverflowPolicy::Drop) => dropped.push(target.clone()),
+                Some(OverflowPolicy::Block) => {
+                    let reason = format!(
+                        "the event target '{target}' has reached its limit of pending events; ask \
+                         the operator to check it with 'quorate target test {target}'"
+                    );
+                    return Err(CatalogError::SlowDown { reason });
+                }
+            }
+        }
+        *self.dropped.lock() = dropped;
+        Ok(selected)
+    }
+
+    fn creation_kind(&self, object: &StoredObject) -> EventKind {
+        let inferred = if object.upload.is_some() { EventKind::Complete } else { EventKind::Put };
+        self.context.kind.filter(|kind| kind.is_creation()).unwrap_or(inferred)
+    }
+
+    fn deletion_kind(&self) -> EventKind {
+        match self.context.source {
+            ChangeSource::Lifecycle => EventKind::Expire,
+            _ => EventKind::Delete,
+        }
+    }
+
+    fn marker_kind(&self) -> EventKind {
+        match self.context.source {
+            ChangeSource::Lifecycle => EventKind::ExpireMarker,
+            _ => EventKind::DeleteMarker,
+        }
+    }
+
+    /// Returns the kind of a metadata change, or `None` if only the location of the data changed.
+    fn metadata_kind(
+        &self,
+        before: Option<&StoredObject>,
+        after: Option<&StoredObject>,
+    ) -> Option<EventKind> {
+        let (before, after) = (before?, after?);
+        let (old, new) = (&before.settings, &after.settings);
+        let differences = [
+            (old.tags != new.tags && new.tags.is_empty(), EventKind::DeleteTagging),
+            (old.tags != new.tags, EventKind::PutTagging),
+            (old.acl != new.acl, EventKind::PutAcl),
+            (before.lock.retention != after.lock.retention, EventKind::PutRetention),
+            (before.lock != after.lock, EventKind::PutLegalHold),
+            (before.class != after.class, EventKind::Transition),
+        ];
+        let inferred = differences.into_iter().find_map(|(differs, kind)| differs.then_some(kind));
+        self.context.kind.filter(|kind| kind.is_metadata_change()).or(inferred)
+    }
+}
+
+/// Removes the earlier deletions of a version. They were void, because the version still existed.
+fn drop_void_deletions(outbox: &mut Outbox) {
+    let is_deletion = |it: &ChangeSummary| it.kind.is_deletion();
+    outbox.entries.retain(|entry| !entry.summary.as_ref().is_some_and(is_deletion));
+}
+
+/// Returns the outbox with which a write starts.
+fn carried(current: Option<&Outbox>) -> Outbox {
+    let mut outbox = current.cloned().unwrap_or_default();
+    if is_planted(Mutation::OverwriteDropsOutbox) {
+        outbox.entries.clear();
+    }
+    outbox
+}

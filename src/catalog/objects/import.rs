@@ -1,0 +1,225 @@
+//! Object operations in a bucket that is being imported: storing a copy of the origin's object, and
+//! listing both sides as one bucket.
+//!
+//! # Invariants
+//! 1. A copy is stored only if the key is vacant inside the Paxos round, so it never replaces a
+//!    client's write or deletion.
+//! 2. A copy is stored only in a bucket epoch that has the import's subscription. The end of an
+//!    import releases its deletions and starts a new epoch, which rejects the copies in flight.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::catalog::body::BodySource;
+use crate::catalog::condition::WriteCondition;
+use crate::catalog::encryption::{Encryption, NewEncryption};
+use crate::catalog::error::CatalogError;
+use crate::catalog::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
+use crate::catalog::object_record::RecordUpdate;
+use crate::catalog::origin::{OriginObject, OriginQuery, import_of, is_vacant};
+use crate::catalog::origin_listing::{EMPTY_PAGES_MAX, earlier_end};
+use crate::catalog::rows::{ObjectRow, StoredObject};
+use crate::catalog::service::Catalog;
+use crate::catalog::write_context::WriteContext;
+use crate::causality::HybridTime;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::registry::BucketRecord;
+use crate::registry::settings::{ChangeSource, DefaultKey, StorageAmount, SubscriptionId};
+use crate::types::Key;
+
+use super::bodies::SmallBodies;
+use super::list::{ListEntry, ListObjects, ListPage};
+
+impl ListEntry {
+    fn position(&self) -> &[u8] {
+        match self {
+            Self::Object(record) => record.key.as_bytes(),
+            Self::CommonPrefix(prefix) => prefix,
+        }
+    }
+}
+
+impl Catalog {
+    /// Stores a copy of the origin's object with its ETag and date. Returns `false`, and changes
+    /// nothing, if the key is not vacant or the import has ended. In a versioned bucket, the copy
+    /// is the `null` version.
+    ///
+    /// If the object has parts, `body` must end after each part, and continue with the next part
+    /// after each verification.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Catalog::put_object`].
+    pub async fn store_imported(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        object: OriginObject,
+        body: &mut dyn BodySource,
+    ) -> Result<bool, CatalogError> {
+        let Some(import) = import_of(bucket) else { return Ok(false) };
+        let reservation = self.reserve_quota(bucket, StorageAmount::one(object.size)).await?;
+        let encryption = Box::pin(self.import_encryption(bucket, key, &object)).await?;
+        let started_at = self.coordinator.site().now();
+        let mut metadata = object.into_stored(bucket.settings.class);
+        metadata.encryption.clone_from(&encryption);
+        let stored = self.store_imported_body((bucket, key), &mut metadata, body, started_at);
+        let inline = Box::pin(stored).await?;
+        if let (Some(stored), Some(original)) = (&mut metadata.encryption, encryption) {
+            Box::pin(self.follow_rotation(bucket, key, stored, *original)).await;
+        }
+        self.check_master_key_exists(metadata.encryption.as_deref())?;
+        let new = RecordUpdate { object: Some(metadata), inline, ..RecordUpdate::default() };
+        let source = ChangeSource::Import(import.target.clone());
+        let catalog = self.with_context(WriteContext::of(source));
+        let commit = catalog.commit_imported((bucket, key), import.id, new, started_at);
+        let is_stored = Box::pin(commit).await?;
+        if is_stored {
+            reservation.done();
+        }
+        Ok(is_stored)
+    }
+
+    /// Stores the data, completes `metadata` with its location, and returns the inline data.
+    async fn store_imported_body(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        metadata: &mut StoredObject,
+        body: &mut dyn BodySource,
+        started_at: HybridTime,
+    ) -> Result<Bytes, CatalogError> {
+        let params = self.extent_write_params_for_class(metadata.class, bucket, key, started_at)?;
+        let encryption = metadata.encryption.take();
+        if metadata.parts.is_empty() {
+            let stored = self.store_body(params, body, encryption, SmallBodies::Store).await?;
+            (metadata.body, metadata.encryption) = (stored.body_location, stored.encryption);
+            return Ok(stored.inline);
+        }
+        let (mut extents, mut salts) = (Vec::new(), Vec::new());
+        for _ in 0..metadata.parts.len() {
+            let part = self.stream_part(params.clone(), body, encryption.clone()).await?;
+            extents.extend(self.extents_of(bucket, &part.body_location).await?);
+            salts.extend(part.encryption.and_then(|encryption| encryption.salt()));
+        }
+        metadata.body = self.body_location(params, extents).await?;
+        metadata.encryption = encryption.map(|encryption| Box::new(encryption.with_salts(salts)));
+        Ok(Bytes::new())
+    }
+
+    async fn commit_imported(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        import: SubscriptionId,
+        new: RecordUpdate,
+        started_at: HybridTime,
+    ) -> Result<bool, CatalogError> {
+        let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
+            let is_empty = current.is_none_or(|row| row.object.is_none());
+            match is_vacant(current, import)
+                || (is_empty && is_planted(Mutation::ImportOverDeletion))
+            {
+                true => Ok(new.clone()),
+                false => Err(CatalogError::ConditionFailed),
+            }
+        });
+        let (mut bucket, deadline) = (bucket.clone(), self.retry_deadline());
+        loop {
+            let is_running = import_of(&bucket).is_some_and(|it| it.id == import);
+            if !is_running && !is_planted(Mutation::ImportAfterEnd) {
+                return Ok(false);
+            }
+            let result = self.update_object_row(&bucket, key, update.clone(), started_at).await;
+            match result {
+                Ok(_) => return Ok(true),
+                Err(CatalogError::ConditionFailed) => return Ok(false),
+                Err(CatalogError::BucketChanging)
+                    if self.coordinator.site().clock.monotonic() < deadline =>
+                {
+                    bucket = self.registry.refresh_bucket(&bucket).await?;
+                }
+                Err(error) => return Err(error.without_condition()),
+            }
+        }
+    }
+
+    /// Creates the encryption that the bucket's default requires. Like any other copy of an
+    /// encrypted object, the copy of an object that the origin encrypts is encrypted.
+    async fn import_encryption(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        object: &OriginObject,
+    ) -> Result<Option<Box<Encryption>>, CatalogError> {
+        let rule = bucket.settings.encryption.as_ref();
+        let key_id = match rule.map(|rule| &rule.under) {
+            Some(DefaultKey::Named(key_id)) => key_id,
+            None if !object.is_encrypted && !self.registry.encrypts_all() => return Ok(None),
+            None | Some(DefaultKey::Cluster) => {
+                let encryption = self.new_encryption(bucket, key, &NewEncryption::Cluster).await?;
+                return Ok(Some(Box::new(encryption)));
+            }
+        };
+        let invalid = || CatalogError::Refused {
+            reason: "the KMS key ID of the bucket's default encryption is invalid".to_owned(),
+        };
+        let named = key_id.as_deref().filter(|id| !is_managed_key_id(id));
+        let name = named.map(|id| key_name_of_id(id).ok_or_else(invalid)).transpose()?;
+        let encryption = self.new_encryption(bucket, key, &NewEncryption::Named(name)).await?;
+        let bucket_key = rule.is_some_and(|rule| rule.bucket_key).then_some(true);
+        let attributes = KmsAttributes { key_id: key_id.clone(), bucket_key, context: None };
+        Ok(Some(Box::new(encryption.with_kms_attributes(attributes)?)))
+    }
+
+    /// Prepares a conditional write of a key that the import has not copied yet.
+    pub(super) async fn prepare_condition(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        condition: &WriteCondition,
+    ) -> Result<(), CatalogError> {
+        let Some(origin) = self.origin_if_vacant(bucket, key).await? else { return Ok(()) };
+        if *condition != WriteCondition::Absent {
+            return origin.copy(bucket, key).await;
+        }
+        // The existence of the object decides this condition, so its data is not needed.
+        origin.describe(bucket, key).await?.map_or(Ok(()), |_| Err(CatalogError::ConditionFailed))
+    }
+
+    /// Lists one page of the bucket's own keys and of the vacant keys that the origin has.
+    pub(super) async fn list_with_origin(
+        &self,
+        bucket: &BucketRecord,
+        request: &ListObjects,
+    ) -> Result<ListPage, CatalogError> {
+        let mut request = request.clone();
+        let mut skipped = 0;
+        loop {
+            let ListObjects { prefix, delimiter, after, max } = request.clone();
+            // After a run of deleted keys, small pages would need too many requests.
+            let query = OriginQuery { prefix, delimiter, after, max: max.max(skipped * 500) };
+            let origin = self.unimported_entries(bucket, &query).await?;
+            let mut page = self.list_own_objects(bucket, &request).await?;
+            page.entries.extend(origin.entries.iter().filter_map(|entry| match entry.object {
+                Some(_) => entry.to_record(bucket).map(ListEntry::Object),
+                None => Some(ListEntry::CommonPrefix(entry.position.clone())),
+            }));
+            // The sort is stable, so the bucket's own entry wins.
+            page.entries.sort_by(|one, other| one.position().cmp(other.position()));
+            page.entries.dedup_by(|later, first| later.position() == first.position());
+            page.next = earlier_end(page.next, origin.end);
+            if let Some(end) = &page.next {
+                page.entries.retain(|entry| entry.position() <= &end[..]);
+            }
+            if page.entries.len() > max {
+                page.entries.truncate(max);
+                page.next = page.entries.last().map(|it| Bytes::copy_from_slice(it.position()));
+            }
+            match &page.next {
+                Some(end) if page.entries.is_empty() && skipped < EMPTY_PAGES_MAX => {
+                    (request.after, skipped) = (end.clone(), skipped + 1);
+                }
+                _ => return Ok(page),
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The in-memory state that the write hook, the writers and the dispatcher share. All of it can be
+//! lost, because the outbox index schedules the same work again.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, LazyLock};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use prometheus::IntCounterVec;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::env::{UnixMillis, metrics};
+use crate::registry::settings::{Purpose, SubscriptionId};
+use crate::replication::{Change, RowKey};
+use crate::store::Batch;
+use crate::types::BucketId;
+
+use super::outbox_index::{LaneId, entries_of, outbox_in, replace_entries};
+
+/// The maximum number of rows that wait in memory for one lane.
+const QUEUED_ROWS_MAX: usize = 4096;
+
+pub(super) static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_outbox_dropped_total",
+        "Events that were discarded because the target had reached its limit of pending events.",
+        &["target"],
+    )
+});
+
+pub use crate::registry::OverflowPolicy;
+
+/// The pending changes of one subscription.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubscriptionBacklog {
+    /// The bucket.
+    pub bucket: BucketId,
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The number of pending changes.
+    pub pending: u64,
+    /// The time of the oldest pending change.
+    pub oldest: Option<UnixMillis>,
+    /// The error of the latest delivery, if it failed.
+    pub error: Option<String>,
+}
+
+/// The overdue changes of all subscriptions with one target and purpose.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetBacklog {
+    /// The name of the target or site.
+    pub target: String,
+    /// The purpose of the subscriptions.
+    pub purpose: Purpose,
+    /// The number of pending changes.
+    pub pending: u64,
+    /// The time of the oldest pending change.
+    pub oldest: UnixMillis,
+    /// The error of a recent delivery, if it failed.
+    pub error: Option<String>,
+}
+
+/// A row that has just received a change.
+#[derive(Clone, Debug)]
+pub(super) struct FreshRow {
+    pub(super) row: RowKey,
+    /// The sequencer of the change, which may not be decided yet.
+    pub(super) sequencer: u64,
+}
+
+/// The work that waits for one lane, and its latest result.
+#[derive(Default)]
+pub(super) struct LaneInbox {
+    pub(super) fresh: VecDeque<FreshRow>,
+    /// The rows that other replicas reported as overdue.
+    pub(super) reported: Vec<RowKey>,
+    /// Whether the index has overdue entries.
+    pub(super) needs_sweep: bool,
+    /// Whether the lane has received work since the last census.
+    pub(super) is_active: bool,
+    pub(super) error: Option<String>,
+}
+
+/// The mailbox of a lane.
+#[derive(Default)]
+pub(super) struct LaneMailbox {
+    pub(super) inbox: Mutex<LaneInbox>,
+    pub(super) wake: Notify,
+}
+
+/// The shared state of this node's outboxes.
+#[derive(Default)]
+pub(super) struct OutboxState {
+    pub(super) lanes: Mutex<BTreeMap<LaneId, Arc<LaneMailbox>>>,
+    /// The signal that `lanes` has changed.
+    pub(super) lanes_changed: Arc<Notify>,
+    /// The backlogs for which this node is responsible, as of the last census.
+    pub(super) local_backlogs: ArcSwap<Vec<SubscriptionBacklog>>,
+    /// The overdue changes of the whole cluster, as of the last census.
+    pub(super) target_backlogs: ArcSwap<Vec<TargetBacklog>>,
+    /// The targets whose backlog has reached its limit.
+    pub(super) overflowing: ArcSwap<BTreeMap<String, OverflowPolicy>>,
+}
+
+impl OutboxState {
+    /// Changes the inbox of a lane and wakes the lane, which is started if necessary.
+    pub(super) fn post(&self, lane: LaneId, change: impl FnOnce(&mut LaneInbox)) {
+        let mailbox = Arc::clone(self.lanes.lock().entry(lane).or_insert_with(|| {
+            self.lanes_changed.notify_one();
+            Arc::default()
+        }));
+        let mut inbox = mailbox.inbox.lock();
+        inbox.is_active = true;
+        change(&mut inbox);
+        mailbox.wake.notify_one();
+    }
+
+    /// Adds the index writes for a changed row to `batch`, and announces a new pending change.
+    pub(super) fn index_change(&self, change: &Change<'_>, batch: &mut Batch) {
+        let row = change.row;
+        let before = change.before.and_then(|record| outbox_in(row.table, record));
+        let after = outbox_in(row.table, change.after);
+        let entries = entries_of(row, after.as_deref());
+        replace_entries(&entries_of(row, before.as_deref()), &entries, batch);
+        let (Some(after), known) = (after, before.map_or(0, |outbox| outbox.sequencer)) else {
+            return;
+        };
+        for entry in entries {
+            let newest = after.pending(entry.lane.subscription).last().map(|it| it.sequencer);
+            let Some(sequencer) = newest.filter(|sequencer| *sequencer > known) else { continue };
+            self.post(entry.lane, |inbox| {
+                if inbox.fresh.len() < QUEUED_ROWS_MAX {
+                    inbox.fresh.push_back(FreshRow { row: entry.row, sequencer });
+                }
+            });
+        }
+    }
+}
+
+/// Adds the removal of a row's index entries to `batch`.
+pub(super) fn unindex(row: &RowKey, record: &[u8], batch: &mut Batch) {
+    replace_entries(&entries_of(row, outbox_in(row.table, record).as_deref()), &[], batch);
+}

@@ -1,0 +1,122 @@
+//! The estimate of the key at which the last page of a range starts, for scans in reverse.
+//!
+//! One replica of each index shard reads its last keys backward. That replica may be stale, so the
+//! result only selects the part of the range that a quorum scan then reads.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::messages::{CatalogReply, CatalogRequest};
+use crate::catalog::service::Catalog;
+use crate::registry::{BucketRecord, call_peer};
+use crate::replication::{LastKeys, Outcome, ReplicationError, ScanQuery, TableId};
+use crate::ring::ShardSegment;
+use crate::store::next_prefix;
+
+use super::listing::{KV_PAGE_BYTES_MAX, KvListing};
+
+/// The maximum number of keys that a replica returns.
+const KEYS_MAX: usize = 2_000;
+
+/// A request for the last keys of a range within one segment.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::catalog) struct LastKeysQuery {
+    table: TableId,
+    routing: Bytes,
+    start: Bytes,
+    end: Option<Bytes>,
+    prefix: Bytes,
+    delimiter: Option<Bytes>,
+    max: usize,
+}
+
+impl Catalog {
+    /// Returns the key from which the range has about one page of entries, or `None` if the whole
+    /// range has fewer.
+    pub(super) async fn estimate_page_start(
+        &self,
+        bucket: &BucketRecord,
+        query: &ScanQuery,
+        listing: &KvListing,
+    ) -> Result<Option<Bytes>, CatalogError> {
+        let prefix_end = next_prefix(&query.prefix).map(Bytes::from);
+        let end = listing.end.clone().into_iter().chain(prefix_end).min();
+        let shards =
+            query.slices.iter().map(|it| self.last_keys_of_shard(bucket, query, (it, &end)));
+        let (mut keys, mut start) = (Vec::new(), None);
+        for shard in try_join_all(shards).await? {
+            keys.extend(shard.keys);
+            start = start.max(shard.stopped_at);
+        }
+        keys.sort_unstable_by(|one, other| other.0.cmp(&one.0));
+        keys.dedup_by(|one, other| one.0 == other.0);
+        let mut bytes = 0;
+        let is_last = |(index, (_, size)): &(usize, (Bytes, usize))| {
+            bytes += size;
+            index + 1 >= query.max || (listing.has_values && bytes > KV_PAGE_BYTES_MAX)
+        };
+        Ok(start.max(keys.into_iter().enumerate().find(is_last).map(|(_, (key, _))| key)))
+    }
+
+    async fn last_keys_of_shard(
+        &self,
+        bucket: &BucketRecord,
+        query: &ScanQuery,
+        (routing, end): (&Bytes, &Option<Bytes>),
+    ) -> Result<LastKeys, CatalogError> {
+        let layout = self.coordinator.layout()?;
+        let is_before_end = |it: &ShardSegment| end.as_ref().is_none_or(|end| it.start < *end);
+        let Some(segment) = layout.segments_of_shard(routing).into_iter().rfind(is_before_end)
+        else {
+            return Ok(LastKeys::default());
+        };
+        let request = LastKeysQuery {
+            table: query.table,
+            routing: routing.clone(),
+            start: query.from.clone().max(segment.start.clone()),
+            end: end.clone(),
+            prefix: query.prefix.clone(),
+            delimiter: query.delimiter.clone(),
+            // Keys are spread evenly over the shards, but a common prefix can occur in all of them.
+            max: if query.delimiter.is_some() { query.max } else { query.max / 8 + 8 },
+        };
+        let me = self.coordinator.site().node;
+        let mut replicas = self.live_replicas(&layout, bucket, &segment);
+        replicas.sort_by_key(|node| *node != me);
+        for node in replicas {
+            let reply = match node == me {
+                true => self.local_last_keys(request.clone()).await.ok(),
+                false => {
+                    let request = CatalogRequest::LastKeys(request.clone());
+                    call_peer(&self.coordinator, node, &request).await.ok()
+                }
+            };
+            if let Some(CatalogReply::LastKeys(mut last)) = reply {
+                // The keys of earlier segments are unknown.
+                let boundary = (segment.start > query.from).then_some(segment.start);
+                last.stopped_at = last.stopped_at.max(boundary);
+                return Ok(last);
+            }
+        }
+        let reason = "no replica of an index shard responded to a scan in reverse".to_owned();
+        Err(CatalogError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    /// Reads the last keys of a range from the local replica.
+    pub(in crate::catalog) async fn local_last_keys(
+        &self,
+        query: LastKeysQuery,
+    ) -> Result<CatalogReply, CatalogError> {
+        let LastKeysQuery { table, routing, start, end, prefix, delimiter, max } = query;
+        let segment = self.coordinator.layout()?.segment_of_key(&routing, &start);
+        if self.coordinator.is_rebuilding(segment.partition) {
+            return Err(ReplicationError::Moved.into());
+        }
+        let range = ShardSegment { start, end, ..segment };
+        let replica = self.coordinator.replica();
+        let last = replica.last_keys(table, &range, (prefix, delimiter), max.min(KEYS_MAX)).await;
+        Ok(CatalogReply::LastKeys(last.map_err(ReplicationError::from)?))
+    }
+}

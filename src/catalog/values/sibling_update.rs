@@ -1,0 +1,118 @@
+//! Updates of a key with siblings that are based on a read by the gateway. They implement counters
+//! and sets, and remove single siblings, which a causal context cannot select.
+//!
+//! A set has one sibling for each addition, and one empty sibling that marks the set's existence. A
+//! counter is the sum of its siblings. Rows of both types merge like any other row.
+//!
+//! # Invariants
+//! 1. The replica merges the gateway's read into its own row. A sibling that the gateway omitted is
+//!    therefore removed, and a sibling that the gateway did not see is retained.
+//! 2. Only the actor that wrote a counter's siblings replaces them with their sum, and only while
+//!    it still holds all of them. No increment is therefore part of two sums. An actor that may have
+//!    lost its row is never used again, so this also holds after a purge, a handoff or a restart.
+//! 3. A replica never reads the bytes of a value, so they can be encrypted.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::causality::{Dot, Siblings};
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{UnixMillis, probe};
+use crate::replication::Version;
+
+use super::kv_row::{KvRow, KvSibling};
+use super::value::{KvType, KvValue};
+
+/// The part of a request that describes the gateway's read. It is never stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SiblingUpdate {
+    /// The siblings of the read that the update retains. The request's version vector covers all
+    /// siblings of the read.
+    #[serde(rename = "r")]
+    pub(super) retained: Vec<KvSibling>,
+    /// The alternatives to the increment of a counter, one for each actor that may apply it.
+    #[serde(rename = "s")]
+    pub(super) sums: Vec<CounterSum>,
+    /// The gateway's time, at which expired siblings are removed.
+    #[serde(rename = "t")]
+    pub(super) now: UnixMillis,
+}
+
+/// The sum of the new increment and of one actor's earlier siblings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CounterSum {
+    /// The siblings that the sum replaces.
+    #[serde(rename = "d")]
+    pub(super) dots: Vec<Dot>,
+    #[serde(rename = "v")]
+    pub(super) value: KvValue,
+}
+
+/// Returns whether `value` is the sibling that marks the existence of a set.
+pub(super) fn is_set_marker(value: &KvValue) -> bool {
+    value.kind() == KvType::Set && value.plaintext_length() == 0
+}
+
+impl SiblingUpdate {
+    /// Returns the row after `request`, given the replica's row and the newly assigned version. Each
+    /// new sibling gets a dot of its own.
+    pub(super) fn apply(self, request: KvRow, current: Option<&KvRow>, version: Version) -> KvRow {
+        let own = current.map(KvRow::sibling_set).unwrap_or_default();
+        let mut seen = request.version.seen.clone();
+        if is_planted(Mutation::UpdateRemovesUnobserved) {
+            seen.merge(own.seen());
+        }
+        let retained = self.retained.into_iter().map(|it| (it.dot, (it.stamp, it.value)));
+        let mut values: Vec<_> = request.siblings.iter().map(|it| it.value.clone()).collect();
+        let mut row = request.with_set(own.merge(Siblings::new(retained, seen)), version);
+        row.remove_expired(self.now);
+
+        let kind = values.iter().flatten().next().map_or(KvType::Bytes, KvValue::kind);
+        let inherited = row.expiry_of_type(kind);
+        if let Some(sum) = self.sums.into_iter().find(|sum| sum.is_applicable(&row)) {
+            probe::sometimes("an actor replaces its increments with their sum");
+            row.siblings.retain(|sibling| !sum.dots.contains(&sibling.dot));
+            values = vec![Some(sum.value)];
+        }
+        let is_replaced = |value: &KvValue| kind == KvType::Set && is_set_marker(value);
+        row.siblings.retain(|sibling| sibling.value.as_ref().is_some_and(|it| !is_replaced(it)));
+
+        let mut dot = row.version.dot;
+        for mut value in values {
+            if let Some(attributes) = value.as_mut().and_then(|value| value.attributes.as_mut()) {
+                attributes.expires = attributes.expires.or(inherited);
+            }
+            row.siblings.push(KvSibling { dot, stamp: row.version.stamp, value });
+            row.version.seen.add(dot);
+            row.version.dot = dot;
+            dot.counter = dot.counter.saturating_add(1);
+        }
+        row.siblings.sort_by_key(|sibling| sibling.dot);
+        row
+    }
+}
+
+impl CounterSum {
+    /// Returns whether the actor that has assigned the version of `row` may use this sum.
+    fn is_applicable(&self, row: &KvRow) -> bool {
+        let is_own = |dot: &Dot| {
+            dot.actor == row.version.dot.actor || is_planted(Mutation::SumForeignIncrements)
+        };
+        self.dots.iter().all(|dot| is_own(dot) && row.has_sibling(*dot))
+    }
+}
+
+/// Groups increments by actor, and returns the dots and the total of each node's latest actor. The
+/// earlier actors of a node never write again.
+pub(super) fn totals_by_actor(increments: &[(Dot, i128)]) -> Vec<(Vec<Dot>, i128)> {
+    let mut by_actor: BTreeMap<_, (Vec<Dot>, i128)> = BTreeMap::new();
+    for (dot, amount) in increments {
+        let (dots, total) = by_actor.entry(dot.actor).or_default();
+        dots.push(*dot);
+        *total = total.saturating_add(*amount);
+    }
+    let by_node: BTreeMap<_, _> =
+        by_actor.into_iter().map(|(actor, total)| (actor.node, total)).collect();
+    by_node.into_values().collect()
+}

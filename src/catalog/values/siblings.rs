@@ -1,0 +1,347 @@
+//! Reads and writes of keys with siblings, which use the quorum path.
+//!
+//! # Invariants
+//! 1. A key whose values have all expired is reported as absent only after its tombstone has reached
+//!    the write quorum, so a node with a slower clock cannot bring the key back.
+//! 2. An update of a counter or a set is sent once. It is repeated only after an error that proves
+//!    that no replica stored it.
+//! 3. A write that carries the result of a read starts before that read, so the fence of a tombstone
+//!    purge rejects it if the read is too old.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::row_keys::kv_row;
+use crate::catalog::service::{ReplicationParams, read_row};
+use crate::causality::{CausalContext, Dot, HybridTime};
+use crate::codec::{decode_format, encode_format};
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{UnixMillis, probe};
+use crate::registry::{BucketRecord, NamedKey};
+use crate::replication::{
+    Level, NewWrite, Outcome, ReadDetail, Record as _, ReplicationError, ServiceLevel,
+};
+use crate::types::Key;
+
+use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
+use super::expiry::EXPIRED_KEYS;
+use super::handle::{KeyInBucket, KvStore};
+use super::kv::KvBase;
+use super::kv_row::{KvRow, KvSibling};
+use super::sibling_update::{CounterSum, SiblingUpdate, totals_by_actor};
+use super::state::{KeyRecord, KvState, LiveValue, tag_of};
+use super::value::{Attributes, KvType, KvValue};
+use super::write::{KvChange, KvWrite, KvWriteError, check_type};
+
+/// A row with the consistency level that its read or write achieved.
+type ServedRow = (KvRow, ServiceLevel);
+
+/// The changes that an update makes to the row that the gateway has read.
+#[derive(Default)]
+pub(super) struct Edits {
+    /// The siblings to remove.
+    pub(super) removed: BTreeSet<Dot>,
+    /// The values to add. An update without values adds a tombstone.
+    pub(super) added: Vec<KvValue>,
+    pub(super) sums: Vec<CounterSum>,
+}
+
+impl Edits {
+    /// Returns the request that applies the edits to `read`.
+    pub(super) fn request(
+        self,
+        bucket: &BucketRecord,
+        read: Option<KvRow>,
+        now: UnixMillis,
+    ) -> KvRow {
+        let context = read.as_ref().map(KvRow::context).unwrap_or_default();
+        let mut request = KvRow::from_request((bucket.id, bucket.epoch), context, None);
+        let (dot, stamp) = (request.version.dot, request.version.stamp);
+        if !self.added.is_empty() {
+            let sibling = |value| KvSibling { dot, stamp, value: Some(value) };
+            request.siblings = self.added.into_iter().map(sibling).collect();
+        }
+        let mut retained = read.map_or_else(Vec::new, |mut read| {
+            read.remove_expired(now);
+            read.siblings
+        });
+        retained.retain(|sibling| !self.removed.contains(&sibling.dot));
+        request.update = Some(Box::new(SiblingUpdate { retained, sums: self.sums, now }));
+        request
+    }
+}
+
+impl KvStore<'_> {
+    async fn read_sibling_row(
+        self,
+        (bucket, key): KeyInBucket<'_>,
+        level: Level,
+    ) -> Result<(Option<KvRow>, ServiceLevel), CatalogError> {
+        let (row, n) = (kv_row(bucket, key), usize::from(bucket.n));
+        let replication = ReplicationParams { n, level };
+        let read = read_row(self.coordinator, &row, replication, ReadDetail::Record).await?;
+        Ok((read.row, read.served))
+    }
+
+    /// Reads a key, and deletes it first if all its values have expired. Also returns the time at
+    /// which that was checked.
+    pub(super) async fn read_siblings(
+        self,
+        name: KeyInBucket<'_>,
+        level: Level,
+    ) -> Result<(Option<KvRow>, ServiceLevel, UnixMillis), CatalogError> {
+        let (row, served) = self.read_sibling_row(name, level).await?;
+        let now = self.now();
+        let is_expired = |row: &&KvRow| {
+            !row.is_tombstone()
+                && row.live(now).next().is_none()
+                && !is_planted(Mutation::ExpiryNotRecorded)
+        };
+        let Some(expired) = row.as_ref().filter(is_expired) else { return Ok((row, served, now)) };
+        probe::sometimes("a read deletes an expired key with siblings");
+        let request = KvRow::from_request((name.0.id, name.0.epoch), expired.context(), None);
+        let (row, _) = Box::pin(self.send(name, request, (level, self.start()))).await?;
+        EXPIRED_KEYS.inc();
+        Ok((Some(row), served, now))
+    }
+
+    /// Removes the expired siblings of a key, even if the key has other values.
+    pub(super) async fn remove_expired_siblings(
+        self,
+        name: KeyInBucket<'_>,
+        level: Level,
+    ) -> Result<(), CatalogError> {
+        let begun = self.start();
+        let (row, _, now) = self.read_siblings(name, level).await?;
+        if row.as_ref().is_some_and(|row| row.live(now).count() < row.values().count()) {
+            self.send(name, Edits::default().request(name.0, row, now), (level, begun)).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write_siblings(
+        self,
+        name: KeyInBucket<'_>,
+        mut write: KvWrite,
+        attributes: Attributes,
+    ) -> Result<KvState, KvWriteError> {
+        let (bucket, level) = (name.0, write.level);
+        if write.base == KvBase::Nothing || write.conditions.if_none_match.is_some() {
+            return Err(CatalogError::Unconditional { level }.into());
+        }
+        if attributes.kind != KvType::Bytes {
+            let written = Box::pin(self.update_siblings(name, &write, attributes)).await?;
+            return Ok(self.state_after_write(name, written)?);
+        }
+        let is_blind_delete = write.change == KvChange::Delete && write.context().is_none();
+        if is_blind_delete || write.conditions.if_match.is_some() {
+            let (row, served, now) = Box::pin(self.read_siblings(name, level)).await?;
+            let context = row.as_ref().map(KvRow::context);
+            let record = row.map_or(KeyRecord::Missing, KeyRecord::Siblings);
+            let tag = tag_of(&record.live(now));
+            if !write.conditions.hold_for(tag) {
+                return Err(CatalogError::ConditionFailed.into());
+            }
+            if tag.is_none() {
+                // There is nothing to delete.
+                return Ok(self.state_of(name, &record, (now, served))?);
+            }
+            write.base = write.context().cloned().or(context).into();
+        }
+        let value = match &write.change {
+            KvChange::Put { value, .. } => {
+                let key = self.encryption_key().await?;
+                Some(self.encrypt_value(name, key.as_ref(), value.clone())?.with(attributes))
+            }
+            _ => None,
+        };
+        let context = write.context().cloned().unwrap_or_default();
+        let request = KvRow::from_request((bucket.id, bucket.epoch), context, value.clone());
+        let written = match self.send(name, request, (level, self.start())).await {
+            Err(refusal @ CatalogError::Refused { .. }) => {
+                Box::pin(self.write_without_hidden(name, &write, value)).await?.ok_or(refusal)?
+            }
+            written => written?,
+        };
+        Ok(self.state_after_write(name, written)?)
+    }
+
+    /// Repeats a write that the sibling limit rejected, and removes the siblings that clients cannot
+    /// see: expired values, and encrypted copies of the new value, which a replica cannot recognize.
+    /// Returns `None` if the key has no such siblings.
+    async fn write_without_hidden(
+        self,
+        name: KeyInBucket<'_>,
+        write: &KvWrite,
+        value: Option<KvValue>,
+    ) -> Result<Option<ServedRow>, CatalogError> {
+        let begun = self.start();
+        let Ok((Some(row), _)) = self.read_sibling_row(name, write.level).await else {
+            return Ok(None);
+        };
+        let now = self.now();
+        let plaintext = |value| self.decrypt_value(name.0, name.1, value).ok();
+        let is_copy = |new: &KvValue, old: &KvValue| {
+            (old.kind(), old.content_type()) == (KvType::Bytes, new.content_type())
+                && new.outlives(old)
+        };
+        let new = value.as_ref().and_then(|value| Some((value, plaintext(value)?)));
+        let copies = row.live(now).filter(|old| {
+            new.as_ref().is_some_and(|(new, bytes)| {
+                is_copy(new, old.value) && plaintext(old.value).as_ref() == Some(bytes)
+            })
+        });
+        let mut removed: BTreeSet<Dot> = copies.map(|copy| copy.dot).collect();
+        let has_hidden = !removed.is_empty() || row.live(now).count() < row.values().count();
+        if !has_hidden || self.registry.require_outbox_support("merging siblings").is_err() {
+            return Ok(None);
+        }
+        let context = write.context().cloned().unwrap_or_default();
+        removed
+            .extend(row.siblings.iter().map(|it| it.dot).filter(|it| context.seen.contains(*it)));
+        let edits = Edits { removed, added: value.into_iter().collect(), sums: Vec::new() };
+        let mut request = edits.request(name.0, Some(row), now);
+        request.version.seen.merge(&context.seen);
+        request.version.stamp.time = request.version.stamp.time.max(context.time);
+        self.send(name, request, (write.level, begun)).await.map(Some)
+    }
+
+    /// Updates a counter or a set.
+    async fn update_siblings(
+        self,
+        name: KeyInBucket<'_>,
+        write: &KvWrite,
+        attributes: Attributes,
+    ) -> Result<ServedRow, KvWriteError> {
+        let (begun, key) = (self.start(), self.encryption_key().await?);
+        let removes =
+            matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
+        let needs_read = removes || write.conditions.if_match.is_some();
+        let (row, now) = match self.read_siblings(name, write.level).await {
+            Ok((row, _, now)) => (row, now),
+            // A write can succeed on fallback nodes, although a read needs a replica.
+            Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.now()),
+            Err(CatalogError::Unavailable { reason, .. }) => {
+                let outcome = Outcome::None;
+                return Err(CatalogError::Unavailable { outcome, reason }.into());
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let live: Vec<_> = row.iter().flat_map(|row| row.live(now)).collect();
+        // The gateway cannot remove an addition that the client has observed but its own read lacks.
+        let is_known = |(actor, counter)| {
+            row.as_ref().is_some_and(|row| row.version.seen.contains(Dot { actor, counter }))
+        };
+        let is_behind = removes && write.context().is_some_and(|it| !it.seen.iter().all(is_known));
+        if is_behind || !write.conditions.hold_for(tag_of(&live)) {
+            return Err(CatalogError::ConditionFailed.into());
+        }
+        check_type(&live, attributes.kind)?;
+        let edits = self.plan_edits((name, key.as_ref()), &live, write, &attributes)?;
+        match self.send(name, edits.request(name.0, row, now), (write.level, begun)).await {
+            Err(CatalogError::Refused { reason }) => Err(KvWriteError::LimitExceeded { reason }),
+            written => Ok(written?),
+        }
+    }
+
+    fn plan_edits(
+        self,
+        (name, key): (KeyInBucket<'_>, Option<&NamedKey>),
+        live: &[LiveValue<'_>],
+        write: &KvWrite,
+        attributes: &Attributes,
+    ) -> Result<Edits, KvWriteError> {
+        let mut parts = Vec::new();
+        for live in live.iter().filter(|live| live.value.kind() == attributes.kind) {
+            parts.push((live.dot, self.decrypt_value(name.0, name.1, live.value)?.1));
+        }
+        let encrypt = |bytes| Ok(self.encrypt_value(name, key, bytes)?.with(attributes.clone()));
+        match &write.change {
+            KvChange::Increment(amount) => plan_increment(&parts, *amount, encrypt),
+            KvChange::Members { add, remove } => {
+                plan_members(&parts, (add, remove), write.context(), encrypt)
+            }
+            KvChange::Put { .. } | KvChange::Delete => Ok(Edits::default()),
+        }
+    }
+
+    fn start(self) -> HybridTime {
+        self.coordinator.site().now()
+    }
+
+    /// Sends a request to the replicas. Retries once if the bucket changed concurrently.
+    async fn send(
+        self,
+        (bucket, key): (&BucketRecord, &Key),
+        mut request: KvRow,
+        (level, begun): (Level, HybridTime),
+    ) -> Result<ServedRow, CatalogError> {
+        let (row, n) = (kv_row(bucket, key), usize::from(bucket.n));
+        let mut may_retry = true;
+        loop {
+            let record = encode_format(&request)?.into();
+            let write = NewWrite { record, inline: Bytes::new(), n, level, begun };
+            match self.coordinator.write(&row, write).await {
+                Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),
+                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {
+                    let fresh = Box::pin(self.registry.refresh_bucket(bucket)).await?;
+                    request.bucket_epoch = fresh.epoch;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    fn state_after_write(
+        self,
+        name: KeyInBucket<'_>,
+        (row, served): ServedRow,
+    ) -> Result<KvState, CatalogError> {
+        self.written_state(name, &KeyRecord::Siblings(row), served)
+    }
+}
+
+/// Returns the edits that add `amount` to the counter with these decrypted siblings.
+pub(super) fn plan_increment(
+    parts: &[(Dot, Bytes)],
+    amount: i64,
+    encrypt: impl Fn(Bytes) -> Result<KvValue, CatalogError>,
+) -> Result<Edits, KvWriteError> {
+    let increments = parts.iter().map(|(dot, bytes)| decode_amount(bytes).map(|it| (*dot, it)));
+    let increments = increments.collect::<Result<Vec<_>, _>>()?;
+    incremented(increments.iter().fold(0, |sum: i128, (_, it)| sum.saturating_add(*it)), amount)?;
+    let mut sums = Vec::new();
+    for (dots, total) in totals_by_actor(&increments) {
+        let value = encrypt(encode_amount(total.saturating_add(amount.into())))?;
+        sums.push(CounterSum { dots, value });
+    }
+    Ok(Edits { sums, added: vec![encrypt(encode_amount(amount.into()))?], ..Edits::default() })
+}
+
+/// Returns the edits that change the set with these decrypted siblings. A removal applies only to
+/// the additions that `observed` covers, if it is given.
+pub(super) fn plan_members(
+    parts: &[(Dot, Bytes)],
+    (add, remove): (&BTreeSet<String>, &BTreeSet<String>),
+    observed: Option<&CausalContext>,
+    encrypt: impl Fn(Bytes) -> Result<KvValue, CatalogError>,
+) -> Result<Edits, KvWriteError> {
+    let mut edits = Edits::default();
+    let mut members: BTreeSet<&str> = add.iter().map(String::as_str).collect();
+    for (dot, member) in parts.iter().filter_map(|(dot, bytes)| Some((*dot, member_of(bytes)?))) {
+        let is_observed = observed.is_none_or(|context| context.seen.contains(dot));
+        // A member that is added again gets a new dot, which concurrent removals have not observed.
+        if add.contains(member) || (is_observed && remove.contains(member)) {
+            edits.removed.insert(dot);
+        } else {
+            members.insert(member);
+        }
+    }
+    check_members(members.into_iter(), add)?;
+    let added = add.iter().map(|member| Bytes::from(member.clone()));
+    let marker = Bytes::new();
+    edits.added = added.chain([marker]).map(encrypt).collect::<Result<_, _>>()?;
+    Ok(edits)
+}

@@ -1,0 +1,309 @@
+//! The state of a key as clients see it. Expired values are omitted, identical values are merged,
+//! and the siblings of a counter or a set are combined into one item.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::catalog::encryption_error::EncryptionError;
+use crate::catalog::error::CatalogError;
+use crate::causality::{CausalContext, Dot, Stamp};
+use crate::codec::{Crc32c, FormatError, decode_format, murmur128};
+use crate::env::UnixMillis;
+use crate::registry::BucketRecord;
+use crate::registry::settings::StorageAmount;
+use crate::replication::{Outcome, ServiceLevel, TableId};
+use crate::types::Key;
+
+use super::data_types::{decode_amount, decode_members, encode_members, member_of};
+use super::handle::KvStore;
+use super::kv::KvValueRead;
+use super::kv_row::KvRow;
+use super::register_row::RegisterRow;
+use super::value::{KvType, KvValue};
+
+/// An entity tag, which identifies the writes that make up a key's current state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KvTag(pub u128);
+
+/// The value of a counter or a set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KvData {
+    /// The sum of all increments. It saturates if concurrent increments exceed the range.
+    Counter(i64),
+    /// The members.
+    Set(BTreeSet<String>),
+}
+
+impl KvData {
+    /// Returns the type of the value.
+    #[must_use]
+    pub const fn kind(&self) -> KvType {
+        match self {
+            Self::Counter(_) => KvType::Counter,
+            Self::Set(_) => KvType::Set,
+        }
+    }
+}
+
+/// One opaque value, counter or set under a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KvItem {
+    /// The bytes and the latest write. The bytes of a counter or a set are its value as JSON.
+    pub read: KvValueRead,
+    /// The value, if the item is a counter or a set.
+    pub data: Option<KvData>,
+    /// The content type that the writer specified.
+    pub content_type: Option<String>,
+    /// The time at which the item expires.
+    pub expires: Option<UnixMillis>,
+}
+
+/// The state of a key after a read or a write.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KvState {
+    /// The readable items. The list is empty if the key does not exist.
+    pub items: Vec<KvItem>,
+    /// The number of siblings that are tombstones.
+    pub deletions: usize,
+    /// The causal context, or `None` if the key has neither a value nor a tombstone with a context.
+    /// It also covers undecryptable values.
+    pub context: Option<CausalContext>,
+    /// The entity tag, or `None` if the key does not exist.
+    pub tag: Option<KvTag>,
+    /// The reason why at least one value is missing from `items`.
+    pub undecryptable: Option<EncryptionError>,
+    /// The consistency level that the operation achieved.
+    pub served: ServiceLevel,
+}
+
+impl KvState {
+    /// Returns the counter or set of this type, if the key has one.
+    #[must_use]
+    pub fn data(&self, kind: KvType) -> Option<&KvData> {
+        self.items.iter().filter_map(|item| item.data.as_ref()).find(|data| data.kind() == kind)
+    }
+}
+
+/// The properties of an existing key that need no decryption.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KvSummary {
+    /// The number of items.
+    pub(crate) items: usize,
+    /// The total size of the items, in bytes.
+    pub(crate) bytes: u64,
+    /// The timestamp of the latest write.
+    pub(crate) stamp: Stamp,
+    pub(crate) tag: KvTag,
+    /// The type, or [`KvType::Bytes`] if the key has items of several types.
+    pub(crate) kind: KvType,
+    /// The time at which the last item expires.
+    pub(crate) expires: Option<UnixMillis>,
+    /// The time at which the first item expires, which changes the tag.
+    pub(crate) next_expiry: Option<UnixMillis>,
+}
+
+/// A stored value that has not expired.
+#[derive(Clone, Copy)]
+pub(super) struct LiveValue<'a> {
+    pub(super) dot: Dot,
+    pub(super) stamp: Stamp,
+    pub(super) value: &'a KvValue,
+    /// The expiry time, which all siblings of a counter or a set share.
+    pub(super) expires: Option<UnixMillis>,
+}
+
+/// The record of a key in either kind of bucket.
+#[derive(Clone, Debug)]
+pub(super) enum KeyRecord {
+    Missing,
+    Siblings(KvRow),
+    Register(RegisterRow),
+}
+
+/// Returns the usage of a key-value row at `now`. A key counts as one object.
+pub(in crate::catalog) fn usage_of_row(
+    table: TableId,
+    row: &[u8],
+    now: UnixMillis,
+) -> StorageAmount {
+    let summary = KeyRecord::decode(table, row).ok().and_then(|record| record.summary(now));
+    summary.map(|summary| StorageAmount::one(summary.bytes)).unwrap_or_default()
+}
+
+impl KeyRecord {
+    pub(super) fn decode(table: TableId, record: &[u8]) -> Result<Self, FormatError> {
+        match table {
+            TableId::Registers => decode_format(record).map(Self::Register),
+            _ => decode_format(record).map(Self::Siblings),
+        }
+    }
+
+    /// Returns the values that have not expired at `now`.
+    pub(super) fn live(&self, now: UnixMillis) -> Vec<LiveValue<'_>> {
+        match self {
+            Self::Missing => Vec::new(),
+            Self::Siblings(row) => row.live(now).collect(),
+            Self::Register(row) => row.live(now).into_iter().collect(),
+        }
+    }
+
+    /// Returns the earliest expiry time of any stored value.
+    pub(super) fn next_expiry(&self) -> Option<UnixMillis> {
+        self.live(UnixMillis(0)).iter().filter_map(|live| live.expires).min()
+    }
+
+    /// Returns the summary of the key, or `None` if it does not exist at `now`.
+    pub(super) fn summary(&self, now: UnixMillis) -> Option<KvSummary> {
+        let live = self.live(now);
+        let (mut distinct, mut bytes): (Vec<&KvValue>, u64) = (Vec::new(), 0);
+        for LiveValue { value, .. } in &live {
+            let is_typed = value.kind() != KvType::Bytes;
+            let is_new = !distinct.iter().any(|known| {
+                known.is_identical(value) || (is_typed && known.kind() == value.kind())
+            });
+            distinct.extend(is_new.then_some(*value));
+            bytes += if is_new || is_typed { u64::from(value.plaintext_length()) } else { 0 };
+        }
+        let expiries = || live.iter().map(|live| live.expires);
+        Some(KvSummary {
+            items: distinct.len(),
+            bytes,
+            stamp: live.iter().map(|live| live.stamp).max()?,
+            tag: tag_of(&live)?,
+            kind: if let [only] = distinct[..] { only.kind() } else { KvType::Bytes },
+            expires: expiries().reduce(later)?,
+            next_expiry: expiries().flatten().min(),
+        })
+    }
+
+    fn context(&self) -> Option<CausalContext> {
+        match self {
+            Self::Missing => None,
+            Self::Siblings(row) => Some(row.context()),
+            Self::Register(row) => row.context(),
+        }
+    }
+
+    fn deletions(&self) -> usize {
+        match self {
+            Self::Siblings(row) => row.siblings.iter().filter(|it| it.value.is_none()).count(),
+            Self::Missing | Self::Register(_) => 0,
+        }
+    }
+}
+
+/// Returns the later of two expiry times, where `None` means never.
+fn later(one: Option<UnixMillis>, other: Option<UnixMillis>) -> Option<UnixMillis> {
+    Some(one?.max(other?))
+}
+
+/// Returns the entity tag of a key with these values, or `None` if it has none.
+pub(super) fn tag_of(live: &[LiveValue<'_>]) -> Option<KvTag> {
+    let mut input = Vec::with_capacity(live.len() * 44);
+    for LiveValue { dot, stamp, .. } in live {
+        input.extend_from_slice(dot.actor.node.as_bytes());
+        input.extend_from_slice(&dot.actor.boot.to_le_bytes());
+        for number in [dot.actor.stint, dot.counter, stamp.time.0] {
+            input.extend_from_slice(&number.to_le_bytes());
+        }
+    }
+    (!live.is_empty()).then(|| KvTag(murmur128(&input)))
+}
+
+/// A value with its checksum and plaintext.
+type Decrypted<'a> = (LiveValue<'a>, Crc32c, Bytes);
+
+impl KvStore<'_> {
+    /// Returns the state of a key after a write. The write's own value is included even if its TTL
+    /// has already passed, because the response must not reveal an expiry without a tombstone.
+    pub(super) fn written_state(
+        &self,
+        name: (&BucketRecord, &Key),
+        record: &KeyRecord,
+        served: ServiceLevel,
+    ) -> Result<KvState, CatalogError> {
+        let latest = record.live(UnixMillis(0)).into_iter().max_by_key(|live| live.stamp);
+        let before_expiry = latest.and_then(|it| it.expires).map(|it| it.0.saturating_sub(1));
+        let now = UnixMillis(self.now().0.min(before_expiry.unwrap_or(u64::MAX)));
+        self.state_of(name, record, (now, served)).map_err(|error| CatalogError::Unavailable {
+            outcome: Outcome::Unknown,
+            reason: format!("the write succeeded, but its result cannot be read: {error}"),
+        })
+    }
+
+    /// Returns the state of a key at `now`.
+    ///
+    /// # Errors
+    /// Returns an error if decryption fails transiently, or if a counter or a set is malformed.
+    pub(super) fn state_of(
+        &self,
+        (bucket, key): (&BucketRecord, &Key),
+        record: &KeyRecord,
+        (now, served): (UnixMillis, ServiceLevel),
+    ) -> Result<KvState, CatalogError> {
+        let live = record.live(now);
+        let (mut items, mut undecryptable) = (Vec::new(), None);
+        let (mut counter, mut set) = (Vec::new(), Vec::new());
+        for &one in &live {
+            match (self.decrypt_value(bucket, key, one.value), one.value.kind()) {
+                (Ok((crc, bytes)), KvType::Bytes) => add_opaque(&mut items, (one, crc, bytes)),
+                (Ok((crc, bytes)), KvType::Counter) => counter.push((one, crc, bytes)),
+                (Ok((crc, bytes)), KvType::Set) => set.push((one, crc, bytes)),
+                (Err(CatalogError::Encryption(error)), _) if !error.is_transient() => {
+                    undecryptable = Some(error);
+                }
+                (Err(error), _) => return Err(error),
+            }
+        }
+        // A partial sum or set would look like a valid value.
+        if undecryptable.is_none() {
+            items.extend(combine(record, &counter)?);
+            items.extend(combine(record, &set)?);
+        }
+        let (deletions, context, tag) = (record.deletions(), record.context(), tag_of(&live));
+        Ok(KvState { items, deletions, context, tag, undecryptable, served })
+    }
+}
+
+/// Adds an opaque value to `items`, or merges it with an identical one.
+fn add_opaque(items: &mut Vec<KvItem>, (live, crc, value): Decrypted<'_>) {
+    let read = KvValueRead { dot: live.dot, stamp: live.stamp, crc, value };
+    let content_type = live.value.content_type();
+    let is_identical = |item: &&mut KvItem| {
+        item.read.value == read.value && item.content_type.as_deref() == content_type
+    };
+    if let Some(item) = items.iter_mut().find(is_identical) {
+        item.expires = later(item.expires, live.expires);
+        if read.stamp > item.read.stamp {
+            item.read = read;
+        }
+        return;
+    }
+    let content_type = content_type.map(str::to_owned);
+    items.push(KvItem { read, data: None, content_type, expires: live.expires });
+}
+
+/// Combines the values of one counter or one set into an item.
+fn combine(record: &KeyRecord, parts: &[Decrypted<'_>]) -> Result<Option<KvItem>, CatalogError> {
+    let newest = parts.iter().max_by_key(|(live, ..)| (live.stamp, live.dot));
+    let Some((live, _, bytes)) = newest else { return Ok(None) };
+    let mut plaintexts = parts.iter().map(|(.., bytes)| bytes);
+    let (value, data) = if live.value.kind() == KvType::Counter {
+        let add = |sum: i128, part: &Bytes| decode_amount(part).map(|it| sum.saturating_add(it));
+        let sum = plaintexts.try_fold(0, add)?;
+        let sum = i64::try_from(sum).unwrap_or(if sum < 0 { i64::MIN } else { i64::MAX });
+        (sum.to_string().into(), KvData::Counter(sum))
+    } else {
+        let members = match record {
+            KeyRecord::Register(_) => decode_members(bytes)?,
+            _ => plaintexts.filter_map(|it| member_of(it)).map(str::to_owned).collect(),
+        };
+        (encode_members(&members)?, KvData::Set(members))
+    };
+    let read = KvValueRead { dot: live.dot, stamp: live.stamp, crc: Crc32c::of(&value), value };
+    let content_type = Some("application/json".to_owned());
+    Ok(Some(KvItem { read, data: Some(data), content_type, expires: live.expires }))
+}

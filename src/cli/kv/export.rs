@@ -1,0 +1,179 @@
+//! The `quorate kv export` command, which writes the keys of a bucket as JSON Lines. It holds one
+//! page of a scan in memory.
+
+use std::fs::{File, OpenOptions};
+use std::io::{BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use bytes::Bytes;
+use clap::Args;
+use http::Method;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::cli::OutputFormat;
+use crate::cli::report::Report;
+use crate::client::KvPrecondition;
+use crate::env::{Clock as _, OsClock};
+use crate::replication::Level;
+use crate::types::counted;
+
+use super::client::{ClientArgs, KvApiError, KvClient, KvRequest};
+use super::records::{MergedType, Record, Sibling};
+
+/// Maximum number of attempts for a request that had no effect because the cluster was busy.
+pub(super) const ATTEMPTS_MAX: u32 = 8;
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct ExportArgs {
+    /// Bucket name
+    bucket: String,
+    /// Export only keys that start with this prefix
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Write to this new file, which appears only when the export is complete [default: stdout]
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Consistency level of the reads: eventual, quorum, strict or all [default: the bucket's level]
+    #[arg(long)]
+    level: Option<Level>,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    entries: Vec<Entry>,
+    next: Option<String>,
+}
+
+/// The fields of a scan entry that an export retains.
+#[derive(Deserialize)]
+struct Entry {
+    key: String,
+    #[serde(default)]
+    values: Vec<ScannedValue>,
+    #[serde(rename = "type")]
+    merged_type: Option<MergedType>,
+    value: Option<serde_json::Value>,
+    expires: Option<u64>,
+    error: Option<serde_json::Value>,
+}
+
+#[derive(Deserialize)]
+struct ScannedValue {
+    value: String,
+    content_type: Option<String>,
+    expires: Option<u64>,
+    #[serde(rename = "type")]
+    merged_type: Option<MergedType>,
+}
+
+impl Entry {
+    fn into_record(self) -> anyhow::Result<Record> {
+        let Self { key, values, merged_type, value, expires, error } = self;
+        if error.is_some() || (values.is_empty() && value.is_none()) {
+            bail!("cannot export the key {key:?}; run 'quorate kv get' on it to see the cause");
+        }
+        let values = values.into_iter().map(|it| Sibling {
+            value: it.value,
+            content_type: it.content_type,
+            expires: it.expires,
+            merged_type: it.merged_type,
+        });
+        let expires = expires.filter(|_| merged_type.is_some());
+        Ok(Record { key, values: values.collect(), merged_type, value, expires })
+    }
+}
+
+/// Waits before the retry that follows attempt number `attempt`, which starts at 1.
+pub(super) async fn back_off(attempt: u32) {
+    OsClock::new().sleep(Duration::from_millis(50 << attempt.min(6))).await;
+}
+
+/// Sends a scan, or a batch if `body` is not empty, and parses the response. The request is
+/// repeated after `slow_down`, which means that it had no effect.
+pub(super) async fn call_bucket<T: DeserializeOwned>(
+    client: &KvClient,
+    bucket: &str,
+    query: &[(&'static str, String)],
+    body: Bytes,
+) -> anyhow::Result<T> {
+    let is_busy = |error: &anyhow::Error| {
+        error.downcast_ref::<KvApiError>().is_some_and(|error| error.code == "slow_down")
+    };
+    let mut attempt = 1;
+    loop {
+        let request = KvRequest {
+            method: if body.is_empty() { Method::GET } else { Method::POST },
+            bucket,
+            key: "",
+            query: query.to_vec(),
+            precondition: KvPrecondition::Anything,
+            value: body.clone(),
+        };
+        match client.send(request).await {
+            Err(error) if attempt < ATTEMPTS_MAX && is_busy(&error) => back_off(attempt).await,
+            response => {
+                return serde_json::from_slice(&response?.body)
+                    .context("cannot parse the response; the node may run a different release");
+            }
+        }
+        attempt += 1;
+    }
+}
+
+/// Writes all records to `out` and returns their number.
+async fn write_records(args: &ExportArgs, out: impl Write) -> anyhow::Result<u64> {
+    let (client, mut out) = (KvClient::new(&args.client)?, BufWriter::new(out));
+    let (mut keys, mut token) = (0, None);
+    loop {
+        let mut query = vec![("values", "true".to_owned()), ("limit", "1000".to_owned())];
+        query.extend(Some(("prefix", args.prefix.clone())).filter(|(_, it)| !it.is_empty()));
+        query.extend(args.level.map(|level| ("level", level.to_string())));
+        query.extend(token.map(|token| ("token", token)));
+        let page: Page = call_bucket(&client, &args.bucket, &query, Bytes::new()).await?;
+        for entry in page.entries {
+            let line = serde_json::to_string(&entry.into_record()?)?;
+            writeln!(out, "{line}").context("cannot write the export")?;
+            keys += 1;
+        }
+        token = page.next;
+        if token.is_none() {
+            out.flush().context("cannot write the export")?;
+            return Ok(keys);
+        }
+    }
+}
+
+/// Exports into a temporary file and renames it, so that a failed export cannot be mistaken for a
+/// complete one. Only the owner may read the file, because it has the decrypted values.
+async fn write_file(args: &ExportArgs, path: &Path) -> anyhow::Result<u64> {
+    if path.exists() {
+        bail!("cannot export to '{}': the file exists; choose another name", path.display());
+    }
+    let partial = path.with_added_extension(format!("{}.partial", std::process::id()));
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);
+    let file: File = file.with_context(|| format!("cannot create '{}'", partial.display()))?;
+    let written = write_records(args, &file).await.and_then(|keys| {
+        let stored = file.sync_all().and_then(|()| std::fs::rename(&partial, path));
+        stored.map(|()| keys).with_context(|| format!("cannot write '{}'", path.display()))
+    });
+    written.inspect_err(|_| drop(std::fs::remove_file(&partial)))
+}
+
+/// Runs `quorate kv export`.
+pub(super) async fn run(args: &ExportArgs, output: OutputFormat) -> anyhow::Result<Report> {
+    let Some(path) = &args.file else {
+        write_records(args, std::io::stdout()).await?;
+        return Ok(Report::text(""));
+    };
+    let keys = write_file(args, path).await?;
+    Report::formatted(output, &json!({ "exported": keys }), |_| {
+        format!("Exported {} to {}.\n", counted(keys, "key"), path.display())
+    })
+}

@@ -1,0 +1,195 @@
+//! The `quorate replication` commands, which show, verify and restart bucket replication.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::bucket_replication::{
+    ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
+    ReplicationState, ResyncRequest, VerifyReplicasRequest,
+};
+use crate::client::encode_component;
+use crate::env::{Clock as _, OsClock};
+use crate::types::counted;
+
+use super::OutputFormat;
+use super::client::AdminClient;
+use super::report::{Exit, Report};
+use super::table::{Table, format_duration, or_dash};
+
+/// The first and the longest interval at which `verify` polls for its result.
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Subcommand, Debug)]
+pub(super) enum ReplicationCommand {
+    /// Show the backlog, lag, last error and backfill progress of each replicated bucket
+    Status {
+        /// Bucket to show [default: all buckets]
+        bucket: Option<String>,
+    },
+    /// Compare a bucket with its destinations (exit code 1 if they differ, 3 if only pending changes
+    /// differ)
+    Verify {
+        /// Bucket to verify
+        bucket: String,
+        /// Compare with only this target [default: all targets of the bucket]
+        #[arg(long, value_name = "NAME")]
+        target: Option<String>,
+        /// Queue the objects that are missing or different at a destination; deletes nothing
+        #[arg(long)]
+        repair: bool,
+    },
+    /// Queue every object that a bucket's rules select, including objects older than the rules
+    Resync {
+        /// Bucket to resync
+        bucket: String,
+        /// Resync only this target [default: all targets of the bucket]
+        #[arg(long, value_name = "NAME")]
+        target: Option<String>,
+    },
+}
+
+/// Runs a `quorate replication` command.
+pub(super) async fn run(
+    admin: &AdminClient,
+    command: ReplicationCommand,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let path = |bucket: &str| format!("/v1/buckets/{}/replication", encode_component(bucket));
+    match command {
+        ReplicationCommand::Status { bucket } => {
+            let path = bucket.as_deref().map_or_else(|| "/v1/replication".to_owned(), path);
+            let report: ReplicationReport = admin.get(&path).await?;
+            Report::formatted(output, &report, render_status)
+        }
+        ReplicationCommand::Verify { bucket, target, repair } => {
+            let (path, request) =
+                (path(&bucket) + "/verify", VerifyReplicasRequest { target, repair });
+            let mut report: ReplicaVerification = admin.post(&path, &request).await?;
+            let (clock, mut pause) = (OsClock::new(), POLL_MIN);
+            while report.running {
+                clock.sleep(pause).await;
+                pause = POLL_MAX.min(pause * 2);
+                report = admin.get(&path).await?;
+            }
+            let has_failed = |it: &ReplicaComparison| it.error.is_some() || it.differing > 0;
+            let exit = match report.in_sync {
+                true => Exit::Ok,
+                false if report.targets.iter().any(has_failed) => Exit::Failed,
+                false => Exit::Warn,
+            };
+            Ok(Report::formatted(output, &report, render_verification)?.exit(exit))
+        }
+        ReplicationCommand::Resync { bucket, target } => {
+            let (path, request) = (path(&bucket) + "/resync", ResyncRequest { target });
+            let report: ReplicationReport = admin.post(&path, &request).await?;
+            Report::formatted(output, &report, |_| {
+                format!(
+                    "Started a resync of {bucket}.\nNext: quorate replication status {bucket}\n"
+                )
+            })
+        }
+    }
+}
+
+const fn mode_name(mode: ReplicationMode) -> &'static str {
+    match mode {
+        ReplicationMode::Exact => "exact",
+        ReplicationMode::Plain => "plain",
+    }
+}
+
+fn describe_state(state: &ReplicationState) -> String {
+    match &state.backfill {
+        Some(backfill) => {
+            format!("backfill: {} scanned, {} queued", backfill.scanned, backfill.queued)
+        }
+        None if state.last_error.is_some() => "failing".to_owned(),
+        None if state.rules == 0 => "disabled".to_owned(),
+        None if state.caught_up => "caught up".to_owned(),
+        None => "replicating".to_owned(),
+    }
+}
+
+fn render_status(report: &ReplicationReport) -> String {
+    if report.replications.is_empty() {
+        return "No replication is configured.\nNext: add a target with 'quorate target add', and \
+                name its ARN in PutBucketReplication\n"
+            .to_owned();
+    }
+    let mut table = Table::new(&["Bucket", "Target", "Mode", ">Pending", ">Lag", "State"]);
+    let mut notes = String::new();
+    for state in &report.replications {
+        table.row([
+            state.bucket.clone(),
+            state.target.clone(),
+            or_dash(state.mode.map(mode_name)),
+            state.pending.to_string(),
+            format_duration(state.lag_seconds),
+            describe_state(state),
+        ]);
+        if let Some(error) = &state.last_error {
+            let _ = writeln!(
+                notes,
+                "{} to {} failed and will retry: {error}",
+                state.bucket, state.target
+            );
+        }
+    }
+    if report.unresponsive_nodes > 0 {
+        let nodes = counted(report.unresponsive_nodes, "node");
+        let _ = writeln!(notes, "{nodes} did not respond, so the backlogs may be larger.");
+    }
+    table.render() + &notes
+}
+
+fn render_verification(report: &ReplicaVerification) -> String {
+    report.targets.iter().map(|it| render_comparison(&report.bucket, it)).collect()
+}
+
+fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
+    let ReplicaComparison { target, differing, pending, retained, queued, .. } = comparison;
+    let unit = if comparison.mode == Some(ReplicationMode::Exact) { "version" } else { "object" };
+    let verdict = match &comparison.error {
+        Some(error) => format!("the comparison failed: {error}"),
+        None if *differing > 0 => counted(*differing, "difference"),
+        None if *pending > 0 => "only pending changes differ".to_owned(),
+        None => "in sync".to_owned(),
+    };
+    let mut text = format!(
+        "{bucket} to {target}: {verdict}\nCompared {} at the source with {} at the destination.\n",
+        counted(comparison.source_objects, unit),
+        comparison.destination_objects
+    );
+    let mut table = Table::new(&["Difference", "Key", "Version"]);
+    for difference in &comparison.differences {
+        let kind = match difference.kind {
+            ReplicaMismatch::Missing => "missing",
+            ReplicaMismatch::Extra => "extra",
+            ReplicaMismatch::Different => "different",
+        };
+        let key = difference.key.escape_debug().to_string();
+        table.row([kind.to_owned(), key, or_dash(difference.version_id.as_ref())]);
+    }
+    if *differing > 0 {
+        text += &table.render();
+    }
+    let unlisted = differing.saturating_sub(comparison.differences.len() as u64);
+    for (count, note) in [
+        (unlisted, "Not listed"),
+        (*pending, "Still pending"),
+        (*retained, "Only at the destination, because deletions are not replicated"),
+        (*queued, "Queued for replication"),
+    ] {
+        if count > 0 {
+            let _ = writeln!(text, "{note}: {}.", counted(count, unit));
+        }
+    }
+    let is_repairable = comparison.differences.iter().any(|it| it.kind != ReplicaMismatch::Extra);
+    if is_repairable && !comparison.repair {
+        let _ = writeln!(text, "Next: quorate replication verify {bucket} --repair");
+    }
+    text
+}

@@ -1,0 +1,259 @@
+//! The `quorate site` command, which manages the list of sites.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use clap::{ArgGroup, Args, Subcommand};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::admin::{PromoteSiteRequest, SetSiteRequest, SiteInvitation};
+use crate::node::config::Secret;
+use crate::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
+
+use super::OutputFormat;
+use super::client::AdminClient;
+use super::placement::PlacementCommand;
+use super::report::Report;
+use super::table::{Table, format_duration, format_time, or_dash};
+use super::value_parsers;
+
+const PATH: &str = "/v1/sites";
+/// The response timeout. An addition copies all buckets and identities to the new site.
+const TIMEOUT: Duration = Duration::from_secs(660);
+
+#[derive(Subcommand, Debug)]
+pub(super) enum SiteCommand {
+    /// Add another cluster as a site, so that both share buckets, identities and settings
+    ///
+    /// Run this command at an existing site. The first time, this cluster becomes the principal site.
+    Add(AddArgs),
+    /// List the sites, with their reachability and the state of their registries
+    List,
+    #[command(flatten)]
+    Placement(PlacementCommand),
+    /// Print an invitation with which another cluster can add this one within 15 minutes
+    Invite,
+    /// Replace the endpoints of a site
+    Set {
+        /// Name of the site
+        name: String,
+        /// URLs of the site's S3 port
+        #[arg(required = true, value_name = "URL")]
+        urls: Vec<String>,
+        /// PEM file with the CA of HTTPS endpoints; an empty file selects the system's trust store
+        /// [default: unchanged]
+        #[arg(long, value_name = "PEM")]
+        ca_file: Option<PathBuf>,
+    },
+    /// Remove a site that is not the home of any bucket; it continues as a separate cluster
+    Remove {
+        /// Name of the site
+        name: String,
+        /// Also drop the site's copies of buckets
+        #[arg(long)]
+        force: bool,
+        /// Give up the objects of the buckets that only this site stores, if the site is unreachable
+        #[arg(long)]
+        abandon_buckets: bool,
+    },
+    /// Make a site the principal, which decides bucket names, identities and settings
+    Promote {
+        /// Name of the site
+        name: String,
+        /// Proceed even if the current principal is unreachable; its latest changes are lost
+        #[arg(long)]
+        force: bool,
+    },
+    /// Clear this site's report of the changes that a forced promotion discarded
+    Acknowledge,
+    /// Reject an access key at this site only; this works while the principal is unreachable
+    DisableKey {
+        /// Access key ID
+        id: String,
+    },
+    /// Accept an access key again that was disabled at this site
+    EnableKey {
+        /// Access key ID
+        id: String,
+    },
+}
+
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("consent").required(true).args(["site_admin_url", "invitation"])))]
+pub(super) struct AddArgs {
+    /// Name of the new site: lowercase letters, digits and hyphens
+    name: String,
+    /// URLs of the new site's S3 port, as the nodes of the other sites reach it
+    #[arg(required = true, value_name = "URL")]
+    urls: Vec<String>,
+    /// URL of the new site's admin API, as this command reaches it
+    #[arg(long, value_name = "URL")]
+    site_admin_url: Option<String>,
+    /// Admin token of the new site
+    #[arg(
+        long,
+        env = "QUORATE_SITE_ADMIN_TOKEN",
+        hide_env_values = true,
+        value_parser = value_parsers::text,
+        allow_hyphen_values = true,
+        value_name = "TOKEN"
+    )]
+    site_token: Option<String>,
+    /// Output of 'quorate site invite' at the new site, instead of its admin URL and token
+    #[arg(long, value_parser = value_parsers::text)]
+    invitation: Option<String>,
+    /// PEM file with the CA of the new site's HTTPS endpoints [default: the system's trust store]
+    #[arg(long, value_name = "PEM")]
+    ca_file: Option<PathBuf>,
+    /// Name of this cluster, if it is not a site yet
+    #[arg(long, value_name = "NAME", default_value = "main")]
+    local_name: String,
+    /// URL of this cluster's S3 port, if it is not a site yet; can be repeated [default: the HTTP
+    /// ports of its nodes]
+    #[arg(long, value_name = "URL")]
+    local_url: Vec<String>,
+    /// PEM file with the CA of this cluster's HTTPS endpoints, if it is not a site yet
+    #[arg(long, value_name = "PEM")]
+    local_ca_file: Option<PathBuf>,
+}
+
+fn segment(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+fn read_ca(file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
+    let read = |file: PathBuf| {
+        std::fs::read_to_string(&file)
+            .with_context(|| format!("cannot read the CA file '{}'", file.display()))
+    };
+    file.map(read).transpose()
+}
+
+/// Runs `quorate site`.
+pub(super) async fn run(
+    admin: AdminClient,
+    command: SiteCommand,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let admin = admin.with_timeout(TIMEOUT);
+    let disabled_key = |id: &str| format!("/v1/site/disabled-keys/{}", segment(id));
+    let deleted = async |path: String| {
+        admin.delete(&path).await?;
+        admin.get(PATH).await
+    };
+    let report: SitesReport = match command {
+        SiteCommand::Add(args) => add(&admin, args).await?,
+        SiteCommand::List => admin.get(PATH).await?,
+        SiteCommand::Placement(command) => {
+            return Box::pin(super::placement::run(&admin, command, output)).await;
+        }
+        SiteCommand::Invite => {
+            return Report::formatted(output, &invite(&admin).await?, |it| {
+                let expires = format_time(it.expires_unix_ms);
+                eprintln!("Pass this to 'quorate site add --invitation' before {expires}:");
+                format!("{}\n", it.invitation)
+            });
+        }
+        SiteCommand::Set { name, urls, ca_file } => {
+            let request = SetSiteRequest { endpoints: urls, ca: read_ca(ca_file)? };
+            admin.patch(&format!("{PATH}/{}", segment(&name)), &request).await?
+        }
+        SiteCommand::Remove { name, force, abandon_buckets } => {
+            let query = format!("force={force}&abandon_buckets={abandon_buckets}");
+            deleted(format!("{PATH}/{}?{query}", segment(&name))).await?
+        }
+        SiteCommand::Promote { name, force } => {
+            let path = format!("{PATH}/{}/promote", segment(&name));
+            admin.post(&path, &PromoteSiteRequest { force }).await?
+        }
+        SiteCommand::Acknowledge => deleted("/v1/site/lost-changes".to_owned()).await?,
+        SiteCommand::DisableKey { id } => admin.post(&disabled_key(&id), &()).await?,
+        SiteCommand::EnableKey { id } => deleted(disabled_key(&id)).await?,
+    };
+    Report::formatted(output, &report, render)
+}
+
+async fn invite(admin: &AdminClient) -> anyhow::Result<SiteInvitation> {
+    admin.post("/v1/site/invitation", &()).await
+}
+
+async fn add(admin: &AdminClient, args: AddArgs) -> anyhow::Result<SitesReport> {
+    let is_first = admin.get::<SitesReport>(PATH).await?.local.is_none();
+    let uses_tls = args.urls.iter().any(|url| url.starts_with("https:"));
+    if is_first && uses_tls && args.local_url.is_empty() {
+        bail!(
+            "the new site uses HTTPS, but would reach this cluster over plain HTTP; specify this \
+             cluster's endpoints with --local-url"
+        );
+    }
+    let site = SiteAddress { name: args.name, endpoints: args.urls, ca: read_ca(args.ca_file)? };
+    let ca = read_ca(args.local_ca_file)?;
+    let local = Some(SiteAddress { name: args.local_name, endpoints: args.local_url, ca });
+    let invitation = match (args.invitation, args.site_admin_url, args.site_token) {
+        (Some(invitation), ..) => invitation,
+        (None, Some(url), Some(token)) => {
+            let invited = invite(&AdminClient::new(&url, Some(Secret::new(token)))?).await;
+            // The server's remedy would name the flags for this cluster's token.
+            let context =
+                |error| anyhow::anyhow!("cannot prepare the new site at {url}: {error:#}");
+            invited.map_err(context)?.invitation
+        }
+        _ => bail!("pass the new site's admin token with --site-token or QUORATE_SITE_ADMIN_TOKEN"),
+    };
+    admin.post(PATH, &AddSite { site, invitation, local }).await
+}
+
+fn registry_state(site: &SiteReport) -> String {
+    match site.registry_age_seconds {
+        _ if !site.reachable => "-".to_owned(),
+        Some(0..=15) if site.unapplied.is_empty() => "in sync".to_owned(),
+        Some(age) => format!("{} behind", format_duration(age)),
+        None => "not synced".to_owned(),
+    }
+}
+
+/// Renders the site list and the problems of each site.
+pub(super) fn render(report: &SitesReport) -> String {
+    let mut table = Table::new(&[
+        "Site",
+        "Role",
+        "State",
+        ">RTT",
+        "Registry",
+        ">Homes",
+        ">Copies",
+        "Endpoints",
+    ]);
+    let mut notes = Vec::new();
+    for site in &report.sites {
+        let name = &site.name;
+        let state = match (site.local, site.reachable) {
+            (true, _) => "local",
+            (false, true) => "reachable",
+            (false, false) => "unreachable",
+        };
+        table.row([
+            name.clone(),
+            if site.principal { "principal" } else { "member" }.to_owned(),
+            state.to_owned(),
+            or_dash(site.round_trip_ms.map(|ms| format!("{ms} ms"))),
+            registry_state(site),
+            site.home_buckets.to_string(),
+            site.copy_buckets.to_string(),
+            site.endpoints.join(", "),
+        ]);
+        notes.extend(site.error.iter().map(|it| format!("Site {name} is unreachable: {it}\n")));
+        notes.extend(site.unapplied.iter().map(|it| format!("Site {name} cannot apply {it}\n")));
+        notes.extend(site.lost_changes.iter().map(|it| format!("Lost change at {name}: {it}\n")));
+    }
+    notes.extend(report.handover_from.iter().map(|former| {
+        format!("Settings are frozen until the principal has copied the registry of {former}.\n")
+    }));
+    notes.extend(report.disabled_keys.iter().map(|id| format!("Disabled at this site: {id}\n")));
+    let text = match report.sites.is_empty() {
+        true => "This cluster has no sites.\nNext: quorate site add NAME URL\n".to_owned(),
+        false => table.render(),
+    };
+    if notes.is_empty() { text } else { format!("{text}\n{}", notes.concat()) }
+}

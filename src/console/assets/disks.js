@@ -1,0 +1,84 @@
+// The disks of the node that serves the console, and the storage state of all nodes.
+
+import { admin } from './api.js';
+import { HEALTH, lastStatus } from './cluster.js';
+import { sh } from './commands.js';
+import { ask } from './dialog.js';
+import { fill, h, update } from './dom.js';
+import { NONE, bytes, counted } from './format.js';
+import { actions, advice, badge, bar, button, card, heading, note, sentence, table } from './widgets.js';
+
+/**
+ * @typedef {{ folder: string, id: ?string, state: string, reason: ?string, next: ?string, total: ?number, free: ?number,
+ *   held: ?number, extents_left: ?number }} Disk
+ * @typedef {{ name: string, zone: string, liveness: string, disk: string, capacity: number, used: ?number, free: ?number }} Member
+ * @typedef {{ code: string, level: keyof HEALTH, summary: string, next: string }} Finding
+ * @typedef {{ label: string, states: string[], request: string, text: string, line: (folder: string) => string }} Change
+ */
+
+/** @type {Record<string, string>} */
+const TONES = { ok: 'good', nearfull: 'warn', full: 'bad', stopped: 'bad', retiring: 'info', unused: 'warn', missing: 'bad', failed: 'bad' };
+
+/** @type {Change[]} */
+const CHANGES = [
+  { label: 'Retire', states: ['ok', 'full', 'missing', 'failed'], request: 'retire', line: (folder) => sh`quorate disk retire ${folder}`,
+    text: 'The disk accepts no new data, and its data moves to the other disks of this node. If the disk is failed or missing, it is written off: its data is restored from other nodes, and data without another replica is lost.' },
+  { label: 'Cancel retirement', states: ['retiring', 'retired'], request: 'keep', line: (folder) => sh`quorate disk retire ${folder} --cancel`,
+    text: 'The disk accepts new data again.' },
+  { label: 'Replace', states: ['retired', 'unused', 'missing', 'failed'], request: 'replace', line: (folder) => sh`quorate disk replace ${folder}`,
+    text: 'Mount an empty disk at this directory first. The node starts using it and abandons the previous disk. The data of that disk is restored from other nodes, and data without another replica is lost.' },
+];
+
+/** @type {(disk: Disk, change: Change) => Promise<unknown>} */
+const confirmChange = (disk, { label, request, text, line }) => ask({
+  title: `${label}: ${disk.folder}`, text, action: label, isDangerous: request !== 'keep',
+  line: () => line(disk.folder), run: () => admin('POST', 'disks', { [request]: disk.folder }),
+});
+
+/** @type {(used: number, total: number, label: string) => HTMLElement} */
+const meter = (used, total, label) => h('span.meter', null, bar(used, total, label), `${bytes(used)} of ${bytes(total)}`);
+
+/** @type {(report: { node: string, capacity: number, capacity_is_limit: boolean, disks: Disk[] }, changed: () => unknown) => HTMLElement} */
+function disksCard({ node, capacity, capacity_is_limit: isLimit, disks }, changed) {
+  /** @param {Disk} disk */
+  const offers = (disk) => actions(CHANGES.filter((it) => it.states.includes(disk.state))
+    .map((it) => button(it.label, async () => (await confirmChange(disk, it)) && changed(), { class: 'quiet' })));
+  /** @type {{ title?: string, kind?: string, cell: (disk: Disk) => unknown }[]} */
+  const columns = [
+    { title: 'Directory', kind: 'name prose', cell: (it) => [it.folder, it.id && h('code.below', null, it.id.slice(0, 8))] },
+    { title: 'State', cell: (it) => [badge(it.state === 'tables' ? 'metadata' : it.state, TONES[it.state]), it.state === 'retiring' && it.extents_left != null && ` ${counted(it.extents_left, 'extent')} left`] },
+    { title: 'File system', cell: (it) => (it.total && it.free != null ? meter(it.total - it.free, it.total, `Usage of ${it.folder}`) : NONE) },
+    { title: 'Object data', kind: 'number', cell: (it) => bytes(it.held) },
+    { kind: 'offers', cell: offers },
+  ];
+  return card(`Disks of ${node}`, { line: 'quorate disk list' }, table('Disks', columns, disks),
+    disks.filter((it) => it.next).map((it) => h('div.notice', { class: TONES[it.state] ?? 'info' }, h('p', null, `${it.folder}: ${it.reason ?? it.state}`), advice(it.next))),
+    note(`The node's capacity of ${bytes(capacity)} is ${isLimit ? '' : 'not '}enforced as a limit.`));
+}
+
+/** @param {{ nodes: Member[], health: { findings: Finding[] } }} status */
+function nodesCard({ nodes, health }) {
+  const findings = health.findings.filter((it) => it.code.startsWith('DISK_'));
+  /** @type {{ title: string, kind?: string, cell: (node: Member) => unknown }[]} */
+  const columns = [
+    { title: 'Node', kind: 'name', cell: (it) => it.name },
+    { title: 'State', cell: (it) => (it.liveness === 'up' ? badge(it.disk, TONES[it.disk]) : badge('down', 'bad')) },
+    { title: 'Zone', kind: 'wide-only', cell: (it) => it.zone },
+    { title: 'Usage', cell: (it) => (it.used == null ? NONE : meter(it.used, it.capacity, `Storage usage of ${it.name}`)) },
+    { title: 'Free space', kind: 'number wide-only', cell: (it) => bytes(it.free) },
+  ];
+  return card('All nodes', { line: 'quorate status' },
+    findings.length > 0 && h('ul.findings', null, findings.map((it) => h('li', null, h('p', null, badge(it.code, HEALTH[it.level].tone), ' ', sentence(it.summary)), advice(it.next)))),
+    table('Storage by node', columns, nodes.filter((it) => it.capacity)), note('To list or change the disks of another node, open the console on that node.'));
+}
+
+/** @param {any} page */
+export async function show(page) {
+  const content = h('div.stack');
+  fill(page.root, heading('Disks'), content);
+  /** @type {() => unknown} */
+  const refresh = await page.every(2000, async () => {
+    const [report, status] = await Promise.all([admin('GET', 'disks'), lastStatus()]);
+    update(content, disksCard(report, () => refresh()), nodesCard(status));
+  });
+}

@@ -1,0 +1,154 @@
+// The targets that buckets send events and replicas to, with their backlogs.
+
+import { admin } from './api.js';
+import { sh } from './commands.js';
+import { ask, tell } from './dialog.js';
+import { fill, h, update } from './dom.js';
+import { NONE, counted, moment, span } from './format.js';
+import { to } from './routes.js';
+import { actions, badge, button, card, empty, facts, heading, note, pasteable, table, toast } from './widgets.js';
+
+/**
+ * @typedef {{ bucket: string, purpose: string, pending: number, last_error: ?string }} Use
+ * @typedef {{ name: string, arn: string, kind: string, url: string, bucket: ?string, region: ?string, access_key_id: ?string,
+ *   has_auth_token: boolean, has_ca: boolean, allow: string[], format: string, backlog_limit: number, overflow: string,
+ *   created_unix_ms: number, used_by: Use[], pending: number, lag_seconds: number, last_error: ?string,
+ *   unresponsive_nodes: string[] }} Target
+ * @typedef {Record<string, string>} Values
+ */
+
+const REFRESH_MILLISECONDS = 2000;
+
+/**
+ * The text that a displayed command has in place of a value that may be secret or long.
+ * @type {Values}
+ */
+const STAND_INS = { secret_access_key: 'env:SECRET_ACCESS_KEY', auth_token: 'env:AUTH_TOKEN', ca_pem: 'ca.pem' };
+
+/** @type {(target: Target) => string} */
+const path = ({ name }) => `targets/${encodeURIComponent(name)}`;
+
+/** @type {(url: string) => string} */
+const shownUrl = (url) => (/@|^https?:.*\?/.test(url) ? 'env:TARGET_URL' : url);
+
+/** @type {(values: Values) => string[]} */
+const flags = (values) => Object.entries(values).filter(([name, value]) => value && name !== 'name' && name !== 'url')
+  .flatMap(([name, value]) => [name === 'ca_pem' ? '--ca-file' : `--${name.replaceAll('_', '-')}`, STAND_INS[name] ?? value.replaceAll(' ', '')]);
+
+/**
+ * Returns the request for the values of a form. An empty field keeps its default or its current value.
+ * @param {Values} values
+ */
+function requestOf({ allow, backlog_limit: limit, ...texts }) {
+  const entries = allow.split(',').map((it) => it.trim()).filter(Boolean);
+  return { ...Object.fromEntries(Object.entries(texts).filter(([, value]) => value)), allow: entries, backlog_limit: limit ? Number(limit) : undefined };
+}
+
+/** @type {(isS3: boolean, now?: Target) => object[]} */
+function fields(isS3, now) {
+  const [required, placeholder] = [!now, now && 'unchanged'];
+  const help = isS3 ? 'The S3 endpoint, such as https://s3.example.org.'
+    : 'https://HOST/PATH, kafka://HOST:9092/TOPIC, nats://HOST:4222/SUBJECT or amqp://USER:PASSWORD@HOST:5672/VHOST?queue=QUEUE';
+  const own = isS3 ? [
+    { label: 'Bucket', name: 'bucket', required: true, value: now?.bucket }, { label: 'Region', name: 'region', value: now?.region, placeholder: 'us-east-1' },
+    { label: 'Access key ID', name: 'access_key_id', required: true, value: now?.access_key_id },
+    { label: 'Secret access key', name: 'secret_access_key', type: 'password', required, placeholder },
+  ] : [
+    { label: 'Token', name: 'auth_token', type: 'password', placeholder: placeholder ?? 'optional; for webhooks and NATS' },
+    { label: 'Event format', name: 'format', value: now?.format, options: [{ value: 'minio', label: 'MinIO' }, { value: 'aws', label: 'Amazon S3' }] },
+    { label: 'Backlog limit', name: 'backlog_limit', type: 'number', min: 1, value: now?.backlog_limit, placeholder: '1000000' },
+    { label: 'At the limit', name: 'overflow', value: now?.overflow, options: [{ value: 'block', label: 'reject writes' }, { value: 'drop', label: 'drop events' }] },
+  ];
+  return [{ label: 'URL', name: 'url', required, placeholder: now?.url, help }, ...own,
+    { label: 'Allowed buckets', name: 'allow', value: now?.allow.join(', '), placeholder: 'every bucket', help: 'Names, patterns such as logs-*, or account:ACCOUNT, separated by commas.' },
+    { label: 'CA certificates (PEM)', name: 'ca_pem', type: 'textarea', rows: 2, placeholder: placeholder ?? "the system's root certificates" }];
+}
+
+/** @param {boolean} isS3 */
+async function add(isS3) {
+  const done = await ask({
+    title: isS3 ? 'Add an S3 target' : 'Add an event target', action: 'Add',
+    fields: [{ label: 'Name', name: 'name', required: true }, ...fields(isS3)],
+    line: (/** @type {Values} */ values) => sh`quorate target add ${values.name || 'NAME'} ${shownUrl(values.url) || 'URL'} ${flags(values)}`,
+    run: (/** @type {Values} */ values) => admin('POST', 'targets', requestOf(values)),
+  });
+  if (done) tell(`Added ${done.result.name}`, note('Bucket owners use this ARN in their rules.'), pasteable(done.result.arn));
+}
+
+/** @param {Target} target */
+const edit = (target) => ask({
+  title: `Edit ${target.name}`, action: 'Save', text: 'Pending changes are kept, and are sent with the new settings.', fields: fields(target.kind === 's3', target),
+  line: (/** @type {Values} */ values) => sh`quorate target set ${target.name} ${values.url ? ['--url', shownUrl(values.url)] : []} ${flags({ ...values, allow: values.allow || '*' })}`,
+  run: (/** @type {Values} */ values) => admin('PATCH', path(target), requestOf(values)),
+});
+
+/** @param {Target} target */
+async function test(target) {
+  const { error, node, duration_ms: milliseconds } = await admin('POST', `${path(target)}/test`, {});
+  if (error) toast(`The target ${target.name} failed the test from node ${node}: ${error}`, 'bad');
+  else toast(`The target ${target.name} passed the test from node ${node} in ${milliseconds} ms`);
+}
+
+/** @type {(uses: Use[]) => unknown} */
+const usesTable = (uses) => uses.length > 0 && table('Buckets', [
+  { title: 'Bucket', kind: 'name', cell: (/** @type {Use} */ it) => h('a', { href: to('settings', { bucket: it.bucket }), onclick: () => document.querySelector('dialog')?.close() }, it.bucket) },
+  { title: 'Purpose', cell: (/** @type {Use} */ it) => it.purpose },
+  { title: 'Pending', kind: 'number', cell: (/** @type {Use} */ it) => String(it.pending) },
+], uses);
+
+/** @param {Target} target */
+function remove(target) {
+  const { name, pending, used_by: uses } = target;
+  const loss = [h('p', null, `This discards ${counted(pending, 'pending change')}, and deletes the rules of these buckets for the target.`), usesTable(uses)];
+  return ask({
+    title: `Remove ${name}`, action: 'Remove', isDangerous: true, text: uses.length ? loss : 'No bucket uses this target.',
+    line: () => sh`quorate target remove ${name} ${uses.length ? ['--force'] : []}`,
+    run: () => admin('DELETE', path(target) + (uses.length ? '?force=true' : '')),
+  });
+}
+
+/** @param {Target} it */
+const details = (it) => tell(it.name, pasteable(it.arn), facts({
+  URL: it.url, Bucket: it.bucket, Region: it.region, 'Access key ID': it.access_key_id, Token: it.has_auth_token && 'set', 'CA certificates': it.has_ca && 'custom',
+  'Allowed buckets': it.allow.join(', ') || 'every bucket', 'Event format': it.kind !== 's3' && it.format,
+  'Backlog limit': it.kind !== 's3' && `${it.backlog_limit}, then ${it.overflow}`, Created: moment(it.created_unix_ms),
+}), usesTable(it.used_by));
+
+/** @param {Target} target */
+function state({ kind, pending, backlog_limit: limit, last_error: error, used_by: uses }) {
+  if (kind !== 's3' && pending >= limit) return badge('backlog full', 'bad');
+  if (error) return badge('failing', 'bad');
+  if (!uses.length) return badge('unused');
+  return pending ? badge('delivering', 'info') : badge('caught up', 'good');
+}
+
+/** @type {(targets: Target[], offer: (label: string, act: () => unknown) => HTMLElement) => HTMLElement} */
+function targetsCard(targets, offer) {
+  /** @type {{ title?: string, kind?: string, cell: (target: Target) => unknown }[]} */
+  const columns = [
+    { title: 'Name', kind: 'name prose', cell: (it) => [it.name, h('code.below', null, it.bucket ? `${it.url} (${it.bucket})` : it.url)] },
+    { title: 'Kind', kind: 'wide-only', cell: (it) => it.kind },
+    { title: 'State', cell: state },
+    { title: 'Pending', kind: 'number', cell: (it) => String(it.pending) },
+    { title: 'Lag', kind: 'number', cell: (it) => (it.pending ? span(it.lag_seconds) : NONE) },
+    { kind: 'offers', cell: (it) => actions(Object.entries({ Details: details, Test: test, Edit: edit, Remove: remove }).map(([label, act]) => offer(label, () => act(it)))) },
+  ];
+  const silent = targets[0].unresponsive_nodes;
+  return card(null, { line: 'quorate target list' }, table('Targets', columns, targets),
+    targets.map((it) => it.last_error && h('div.notice.bad', null, h('p', null, `${it.name} failed and will be retried: ${it.last_error}`))),
+    silent.length > 0 && note(`The backlogs omit the nodes that did not respond: ${silent.join(', ')}.`));
+}
+
+/** @param {any} page */
+export async function show(page) {
+  const content = h('div.stack');
+  /** @type {(label: string, act: () => unknown, style?: string) => HTMLElement} */
+  const offer = (label, act, style = 'quiet') => button(label, () => Promise.resolve(act()).then(() => refresh(), (error) => toast(error.message, 'bad')), { class: style });
+  fill(page.root, heading('Targets', offer('Add S3 target', () => add(true), ''), offer('Add event target', () => add(false), 'primary')), content);
+  /** @type {() => unknown} */
+  const refresh = await page.every(REFRESH_MILLISECONDS, async () => {
+    const targets = await admin('GET', 'targets');
+    update(content, targets.length ? targetsCard(targets, offer)
+      : empty('No targets', note('A target is a webhook, a broker or an S3 bucket that the cluster may send events or replicas to.')));
+  });
+}

@@ -1,0 +1,109 @@
+//! Health findings about the targets and sites that have not received a bucket's changes.
+
+use crate::admin::Finding;
+use crate::catalog::TargetBacklog;
+use crate::env::UnixMillis;
+use crate::node::start::Node;
+use crate::registry::settings::Purpose;
+use crate::registry::{DEFAULT_BACKLOG_LIMIT, OverflowPolicy};
+use crate::types::counted;
+
+use super::codes::HealthCode;
+
+/// The age in seconds of the oldest pending change at which failed deliveries are reported.
+const FAILING_SECONDS: u64 = 10;
+
+/// The age in seconds of the oldest pending change at which a target is reported as lagging.
+const LAGGING_SECONDS: u64 = 300;
+
+impl Node {
+    /// Returns the findings about the backlogs of all targets and sites.
+    pub(super) fn target_findings(&self) -> Vec<Finding> {
+        let (now, mut findings) = (self.seams.clock.wall(), Vec::new());
+        for backlog in self.catalog.target_backlogs().iter() {
+            if backlog.purpose == Purpose::Notification {
+                let default = (DEFAULT_BACKLOG_LIMIT, OverflowPolicy::default());
+                let target = self.directory.target(&backlog.target);
+                let limit = target.map_or(default, |it| (it.backlog_limit, it.overflow));
+                findings.extend(limit_finding(backlog, limit));
+            }
+            findings.extend(delay_finding(backlog, now));
+        }
+        findings
+    }
+}
+
+fn limit_finding(
+    backlog: &TargetBacklog,
+    (limit, policy): (u64, OverflowPolicy),
+) -> Option<Finding> {
+    let TargetBacklog { target, pending, .. } = backlog;
+    let effect = match policy {
+        OverflowPolicy::Block => "writes that cause an event are rejected",
+        OverflowPolicy::Drop => "new events are dropped",
+    };
+    let state = format!("target {target} has {}", counted(*pending, "pending event"));
+    let next = format!(
+        "repair the target (quorate target test {target}), or raise its limit: quorate target set \
+         {target} --backlog-limit NUMBER"
+    );
+    if *pending >= limit {
+        let summary = format!("{state} and has reached its limit of {limit}, so {effect}");
+        // A critical finding would fail `/health/cluster`, so one receiver's outage could make a load
+        // balancer remove every node.
+        return Some(HealthCode::TargetBacklogFull.finding(summary, next));
+    }
+    let summary = format!("{state}; at {limit}, {effect}");
+    (*pending >= limit.div_ceil(2)).then(|| HealthCode::TargetBacklogHigh.finding(summary, next))
+}
+
+fn delay_finding(backlog: &TargetBacklog, now: UnixMillis) -> Option<Finding> {
+    let TargetBacklog { target, purpose, pending, oldest, error } = backlog;
+    let (subject, next) = match purpose {
+        Purpose::Site => (format!("site {target}"), "quorate site list".to_owned()),
+        _ => {
+            (format!("{} target {target}", purpose.name()), format!("quorate target test {target}"))
+        }
+    };
+    let seconds = now.0.saturating_sub(oldest.0) / 1000;
+    let state = format!("{}, the oldest for {seconds} s", counted(*pending, "pending change"));
+    match error {
+        Some(error) if seconds >= FAILING_SECONDS => {
+            let summary = format!("deliveries to {subject} are failing ({state}): {error}");
+            Some(HealthCode::TargetFailing.finding(summary, next))
+        }
+        _ if seconds >= LAGGING_SECONDS => {
+            Some(HealthCode::TargetLagging.finding(format!("{subject} is lagging: {state}"), next))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OverflowPolicy, Purpose, TargetBacklog, UnixMillis, delay_finding, limit_finding};
+
+    fn backlog(pending: u64, error: Option<&str>) -> TargetBacklog {
+        let (target, error) = ("t".to_owned(), error.map(str::to_owned));
+        TargetBacklog { target, purpose: Purpose::Site, pending, oldest: UnixMillis(0), error }
+    }
+
+    #[test]
+    fn backlog_is_reported_at_half_and_at_its_limit() {
+        let finding = |pending, policy| limit_finding(&backlog(pending, None), (10, policy));
+        assert!(finding(4, OverflowPolicy::Block).is_none());
+        assert_eq!(finding(5, OverflowPolicy::Block).unwrap().code, "TARGET_BACKLOG_HIGH");
+        assert_eq!(finding(10, OverflowPolicy::Block).unwrap().code, "TARGET_BACKLOG_FULL");
+        assert!(finding(10, OverflowPolicy::Drop).unwrap().summary.contains("dropped"));
+    }
+
+    #[test]
+    fn failures_are_reported_sooner_than_lag() {
+        let code = |error, seconds: u64| {
+            delay_finding(&backlog(1, error), UnixMillis(seconds * 1000)).map(|it| it.code)
+        };
+        assert_eq!((code(Some("e"), 9), code(None, 299)), (None, None));
+        assert_eq!(code(Some("e"), 10).unwrap(), "TARGET_FAILING");
+        assert_eq!(code(None, 300).unwrap(), "TARGET_LAGGING");
+    }
+}

@@ -1,0 +1,123 @@
+//! The AMQP 0-9-1 producer. Messages are persistent and mandatory, and a message counts as delivered
+//! once the broker has confirmed it without returning it as unroutable.
+//!
+//! A channel carries one message at a time, because a returned message does not name the publish
+//! that it belongs to.
+
+use async_trait::async_trait;
+use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
+use lapin::tcp::OwnedTLSConfig;
+use lapin::types::FieldTable;
+use lapin::uri::{AMQPScheme, AMQPUri};
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
+use parking_lot::Mutex;
+
+use crate::events::{EventMessage, PublishError, Publisher};
+use crate::registry::{Target, TargetUrl};
+
+use super::{CLIENT_NAME, failure};
+
+/// The time limit for establishing a TCP connection, in milliseconds.
+const CONNECT_TIMEOUT_MILLIS: u64 = 5_000;
+
+/// The delivery mode of a message that the broker writes to disk.
+const PERSISTENT: u8 = 2;
+
+/// The producer for one exchange and routing key.
+pub(super) struct Producer {
+    connection: Connection,
+    exchange: String,
+    routing_key: String,
+    /// The channels without a message in flight.
+    idle: Mutex<Vec<Channel>>,
+}
+
+fn uri_of(url: &TargetUrl) -> AMQPUri {
+    let scheme = if url.is_encrypted() { AMQPScheme::AMQPS } else { AMQPScheme::AMQP };
+    let vhost = Some(url.resource()).filter(|vhost| !vhost.is_empty());
+    let mut uri = AMQPUri { scheme, vhost: vhost.unwrap_or_else(|| "/".into()), ..<_>::default() };
+    uri.query.connection_timeout = Some(CONNECT_TIMEOUT_MILLIS);
+    if let Some((host, port)) = url.servers().first() {
+        (uri.authority.host, uri.authority.port) = (host.trim_matches(['[', ']']).into(), *port);
+    }
+    if let Some(user) = url.user() {
+        uri.authority.userinfo.username = user.to_owned();
+        uri.authority.userinfo.password = url.password().unwrap_or_default().to_owned();
+    }
+    uri
+}
+
+impl Producer {
+    pub(super) async fn connect(target: &Target) -> Result<Self, PublishError> {
+        let failed = |error: lapin::Error| failure("cannot connect to the AMQP broker", &error);
+        let (url, runtime) = (&target.url, lapin::runtime::default_runtime().map_err(failed)?);
+        let properties = ConnectionProperties::default().with_connection_name(CLIENT_NAME.into());
+        let tls = OwnedTLSConfig { cert_chain: target.ca_pem.clone(), ..<_>::default() };
+        let connecting = Connection::connect_uri_with_config(uri_of(url), properties, tls, runtime);
+        let queue = url.parameter("queue");
+        let producer = Self {
+            connection: Box::pin(connecting).await.map_err(failed)?,
+            exchange: url.parameter("exchange").unwrap_or_default(),
+            routing_key: queue.clone().or_else(|| url.parameter("routing_key")).unwrap_or_default(),
+            idle: Mutex::default(),
+        };
+        if let Some(queue) = queue {
+            // An existing queue is not declared again, because its arguments may differ.
+            let passive = QueueDeclareOptions { passive: true, ..<_>::default() };
+            if producer.declare(&queue, passive).await.is_err() {
+                let durable = QueueDeclareOptions { durable: true, ..<_>::default() };
+                let declared = producer.declare(&queue, durable).await;
+                declared.map_err(|error| failure("cannot declare the AMQP queue", &error))?;
+            }
+        }
+        Ok(producer)
+    }
+
+    async fn declare(&self, queue: &str, options: QueueDeclareOptions) -> lapin::Result<()> {
+        let channel = self.connection.create_channel().await?;
+        channel.queue_declare(queue.into(), options, FieldTable::default()).await.map(drop)
+    }
+
+    async fn channel(&self) -> lapin::Result<Channel> {
+        let idle = self.idle.lock().pop();
+        if let Some(channel) = idle.filter(|channel| channel.status().connected()) {
+            return Ok(channel);
+        }
+        let channel = self.connection.create_channel().await?;
+        channel.confirm_select(ConfirmSelectOptions::default()).await?;
+        Ok(channel)
+    }
+
+    async fn confirm(&self, message: &EventMessage) -> lapin::Result<Confirmation> {
+        let channel = self.channel().await?;
+        let options = BasicPublishOptions { mandatory: true, ..<_>::default() };
+        let properties = BasicProperties::default()
+            .with_content_type("application/json".into())
+            .with_delivery_mode(PERSISTENT)
+            .with_message_id(message.id.as_str().into())
+            .with_timestamp(message.time.0 / 1000);
+        let (exchange, key) = (self.exchange.as_str().into(), self.routing_key.as_str().into());
+        let sent = channel.basic_publish(exchange, key, options, &message.body, properties).await?;
+        let confirmation = sent.await?;
+        self.idle.lock().push(channel);
+        Ok(confirmation)
+    }
+}
+
+#[async_trait]
+impl Publisher for Producer {
+    async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
+        let confirmation = Box::pin(self.confirm(message)).await;
+        match confirmation.map_err(|error| failure("cannot publish to the AMQP broker", &error))? {
+            Confirmation::Ack(None) => Ok(()),
+            Confirmation::Ack(Some(_)) => Err(PublishError::Rejected(format!(
+                "the message is unroutable: no queue is bound to the exchange '{}' with the routing \
+                 key '{}'",
+                self.exchange, self.routing_key
+            ))),
+            Confirmation::Nack(_) | Confirmation::NotRequested => Err(PublishError::Rejected(
+                "the AMQP broker did not accept the message; its queue may be full".to_owned(),
+            )),
+        }
+    }
+}

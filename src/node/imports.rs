@@ -1,0 +1,35 @@
+//! The startup of the importer, and the health findings about imports.
+
+use std::sync::Arc;
+
+use crate::admin::Finding;
+use crate::client::outbound::HyperConnector;
+use crate::import::Importer;
+
+use super::admin::health::codes::HealthCode;
+use super::start::Node;
+
+impl Node {
+    /// Creates the importer and starts its scans. Call this before the listeners open.
+    pub(super) fn start_importer(&self) {
+        let importer = self.importer.get_or_init(|| {
+            let connector = HyperConnector::new(Arc::clone(&self.seams.clock));
+            Importer::new(self.catalog.clone(), Arc::new(connector))
+        });
+        self.workers.start([importer.worker()]);
+    }
+
+    /// Returns a finding for each import that cannot finish.
+    pub(super) fn import_findings(&self) -> Vec<Finding> {
+        let importer = self.importer.get().filter(|_| self.directory.has_subscriptions());
+        let statuses = importer.map(|importer| importer.statuses()).unwrap_or_default();
+        let findings = statuses.iter().filter_map(|status| {
+            let (bucket, target, obstacle) = (&status.bucket, &status.target, status.obstacle()?);
+            Some(HealthCode::ImportStalled.finding(
+                format!("the import of bucket {bucket} from {target} cannot finish: {obstacle}"),
+                format!("quorate bucket import status {bucket}"),
+            ))
+        });
+        findings.collect()
+    }
+}

@@ -1,0 +1,55 @@
+//! The startup of the notifier, and the provisioning of the webhooks that variables define.
+
+use std::sync::Arc;
+
+use crate::client::outbound::HyperConnector;
+use crate::events::Notifier;
+use crate::registry::{RegistryError, Target, TargetError, TargetKind};
+
+use super::brokers::Brokers;
+use super::config::Config;
+use super::start::Node;
+
+/// The region that events report if the configuration has none.
+const DEFAULT_REGION: &str = "us-east-1";
+
+impl Node {
+    /// Creates the notifier. Call this once, before the dispatcher starts and the listeners open.
+    pub(super) fn start_notifier(&self, config: &Config) {
+        let notifier = self.notifier.get_or_init(|| {
+            let http = HyperConnector::new(Arc::clone(&self.seams.clock));
+            let brokers = Brokers { clock: Arc::clone(&self.seams.clock) };
+            let region = config.s3.region.as_deref().unwrap_or(DEFAULT_REGION);
+            Notifier::new(&self.catalog, region, Arc::new(http), Arc::new(brokers))
+        });
+        self.workers.start([notifier.worker()]);
+    }
+
+    /// Adds the webhooks that do not exist, and sets the address and token of the others. Their
+    /// remaining settings stay as an operator has changed them.
+    pub(super) async fn provision_targets(&self, targets: &[Target]) -> Result<(), RegistryError> {
+        for wanted in targets {
+            let (registry, name) = (&self.directory, wanted.name.as_str());
+            let edit = |target: &mut Target| {
+                (target.url, target.auth_token) = (wanted.url.clone(), wanted.auth_token.clone());
+                Ok(())
+            };
+            let result = match registry.target(name) {
+                Some(it) if it.kind() != TargetKind::Webhook => {
+                    Err(TargetError::Exists(name.into()))
+                }
+                Some(it) if it.url == wanted.url && it.auth_token == wanted.auth_token => continue,
+                Some(_) => Box::pin(registry.update_target(name, edit)).await,
+                None => Box::pin(registry.add_target(wanted.clone())).await,
+            };
+            match result {
+                Ok(_) => tracing::info!(name, "stored a webhook from the MINIO_NOTIFY variables"),
+                Err(TargetError::Registry(error)) => return Err(error),
+                Err(error) => {
+                    tracing::warn!(name, %error, "ignored a webhook in the MINIO_NOTIFY variables");
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! Changes to the replication rules of a bucket, and to the state of their backfills.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::env::UnixMillis;
+
+use super::settings::{
+    BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,
+};
+use super::{BucketRecord, Registry, RegistryError};
+
+impl Registry {
+    /// Replaces the replication rules of a bucket with `rules`, which are grouped by target name.
+    /// The backfill of a target starts again if its rules now select more objects.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Registry::change_settings_fenced`].
+    pub async fn set_replication(
+        &self,
+        bucket: &BucketRecord,
+        rules: &BTreeMap<String, Vec<ReplicationRule>>,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let clock = &self.coordinator.site().clock;
+        self.change_settings_fenced(bucket, |settings| {
+            replace_rules(settings, rules, clock.wall());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes the backfill queue all objects of these subscriptions again, including objects that
+    /// are older than their replication rules.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Registry::change_settings_fenced`].
+    pub async fn request_resync(
+        &self,
+        bucket: &BucketRecord,
+        subscriptions: &[SubscriptionId],
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        let clock = &self.coordinator.site().clock;
+        self.change_settings_fenced(bucket, |settings| {
+            for id in subscriptions {
+                let Some(subscription) = settings.subscriptions.get_mut(*id) else { continue };
+                if let SubscriptionRules::Replication(rules) = &mut subscription.rules {
+                    rules.iter_mut().for_each(|rule| rule.resynced = rule.enabled);
+                }
+                restart_backfill(subscription, clock.wall());
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Gives `covers_since` a new value, which also invalidates the checkpoint of a running backfill.
+fn restart_backfill(subscription: &mut Subscription, now: UnixMillis) {
+    subscription.covers_since = now.max(UnixMillis(subscription.covers_since.0.saturating_add(1)));
+}
+
+fn replace_rules(
+    settings: &mut BucketSettings,
+    wanted: &BTreeMap<String, Vec<ReplicationRule>>,
+    now: UnixMillis,
+) {
+    let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
+    for (target, rules) in wanted {
+        let existing = settings.subscriptions.find(Purpose::Replication, target);
+        let former = existing.map(Subscription::replication_rules).unwrap_or_default();
+        let mut rules = rules.clone();
+        for rule in rules.iter_mut().filter(|rule| rule.enabled) {
+            let covering: Vec<_> = former.iter().filter(|old| old.covers(rule)).collect();
+            rule.since = covering.iter().map(|old| old.since).min().unwrap_or(now);
+            rule.resynced = covering.iter().any(|old| old.resynced);
+            if !covering.iter().any(|old| old.backfills() || !rule.backfills()) {
+                widened.extend(existing.map(|subscription| subscription.id));
+            }
+        }
+        subscriptions.push((target.clone(), SubscriptionRules::Replication(rules)));
+    }
+    settings.subscriptions.replace(Purpose::Replication, subscriptions);
+    widened.dedup();
+    for id in widened {
+        if let Some(subscription) = settings.subscriptions.get_mut(id) {
+            restart_backfill(subscription, now);
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The import of an export's entries into this cluster.
+//!
+//! # Invariants
+//! 1. An import never deletes anything, and changes nothing if it finds a conflict that the operator
+//!    has not resolved.
+//! 2. An import is idempotent, so an interrupted import is completed by running it again.
+//! 3. An import never replaces a generation of an encryption key or a root credential.
+
+use serde::{Deserialize, Serialize};
+
+use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
+use super::error::RegistryError;
+use super::iam::is_account_row;
+use super::service::Registry;
+use super::settings::Placement;
+
+/// The treatment of entries that exist in the cluster with another value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnConflict {
+    /// The import changes nothing.
+    #[default]
+    Refuse,
+    /// The cluster keeps its values.
+    Keep,
+    /// The values of the export replace those of the cluster.
+    Overwrite,
+}
+
+/// The effect of an import on one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreAction {
+    /// The cluster lacks the entry, and receives it.
+    Create,
+    /// The cluster has the same value.
+    Unchanged,
+    /// The cluster has another value, which is replaced.
+    Overwrite,
+    /// The cluster has another value, and keeps it.
+    Keep,
+    /// The cluster has another value, which prevents the import.
+    Conflict,
+}
+
+/// One entry of an export, and the effect of its import.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredEntry {
+    /// The name of the entry, such as `bucket photos`.
+    pub entry: String,
+    /// The effect.
+    pub action: RestoreAction,
+    /// The reason why the entry is kept regardless of the request; empty otherwise.
+    pub reason: String,
+}
+
+/// The changes that an import would make.
+pub struct RestorePlan {
+    /// The effect on each entry of the export.
+    pub entries: Vec<RestoredEntry>,
+    writes: Vec<(RowVersion, Entry)>,
+}
+
+impl RestorePlan {
+    /// Iterates over the names of the entries that prevent the import.
+    pub fn conflicts(&self) -> impl Iterator<Item = &str> {
+        let conflicts = self.entries.iter().filter(|it| it.action == RestoreAction::Conflict);
+        conflicts.map(|it| it.entry.as_str())
+    }
+}
+
+/// Returns the reason why a differing entry must never be replaced, if there is one.
+fn reason_to_keep(stored: &StoredEntry, entry: &Entry) -> Option<&'static str> {
+    match (&stored.entry, entry) {
+        _ if entry.key().is_encryption_key() && stored.version.was_written() => {
+            Some("this cluster has or had its own generation, on which data may depend")
+        }
+        (Some(ours), _) if ours.is_root_credential() => {
+            Some("the root credential comes from the configuration")
+        }
+        (Some(Entry::Bucket(ours)), Entry::Bucket(theirs)) => {
+            let turns_off = (!ours.versioning.is_never() && theirs.versioning.is_never())
+                || (ours.lock.is_some() && theirs.lock.is_none());
+            match () {
+                () if ours.settings.kv != theirs.settings.kv => {
+                    Some("the key-value mode of a bucket cannot change")
+                }
+                () => turns_off.then_some("versioning and object lock cannot be turned off"),
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Gives restored identities a revision after the current one, and revokes the account's sessions.
+/// An earlier revision would make revoked sessions valid again.
+fn continue_revisions(current: &CredentialEntry, restored: &mut CredentialEntry) -> Option<()> {
+    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+    let revision = |value: &serde_json::Value| value.pointer("/account/revision")?.as_u64();
+    let mut value = parse(&restored.secret)?;
+    let next = revision(&parse(&current.secret)?)?.max(revision(&value)?).saturating_add(1);
+    let account = value.get_mut("account")?.as_object_mut()?;
+    for field in ["revision", "sessions_from"] {
+        account.insert(field.to_owned(), next.into());
+    }
+    restored.secret = value.to_string();
+    Some(())
+}
+
+impl Registry {
+    /// Compares the entries of an export with this node's replica.
+    #[must_use]
+    pub fn plan_restore(&self, mut entries: Vec<Entry>, on_conflict: OnConflict) -> RestorePlan {
+        let mut plan = RestorePlan { entries: Vec::new(), writes: Vec::new() };
+        entries.sort_by_key(Entry::key);
+        for mut entry in entries {
+            let (key, mut reason) = (entry.key(), "");
+            let stored = self.entry(&key);
+            self.adapt(&stored, &mut entry);
+            let action = match (reason_to_keep(&stored, &entry), on_conflict) {
+                _ if stored.entry.as_ref().is_some_and(|it| it.is_equivalent(&entry)) => {
+                    RestoreAction::Unchanged
+                }
+                (Some(_), OnConflict::Refuse) if matches!(entry, Entry::Bucket(_)) => {
+                    RestoreAction::Conflict
+                }
+                (Some(why), _) => {
+                    reason = why;
+                    RestoreAction::Keep
+                }
+                _ if stored.digest.is_none() => RestoreAction::Create,
+                (None, OnConflict::Refuse) => RestoreAction::Conflict,
+                (None, OnConflict::Keep) => RestoreAction::Keep,
+                (None, OnConflict::Overwrite) => RestoreAction::Overwrite,
+            };
+            let reason = reason.to_owned();
+            plan.entries.push(RestoredEntry { entry: key.to_string(), action, reason });
+            if matches!(action, RestoreAction::Create | RestoreAction::Overwrite) {
+                plan.writes.push((stored.version, entry));
+            }
+        }
+        plan
+    }
+
+    /// Gives an entry the parts of `stored` that an import does not change.
+    fn adapt(&self, stored: &StoredEntry, entry: &mut Entry) {
+        match (&stored.entry, entry) {
+            (Some(Entry::Bucket(ours)), Entry::Bucket(theirs)) => {
+                (theirs.created, theirs.n) = (ours.created, ours.n);
+                theirs.settings.placement.clone_from(&ours.settings.placement);
+            }
+            (_, Entry::Bucket(theirs)) => {
+                theirs.settings.placement = self.site_name().map(|it| Box::new(Placement::at(&it)));
+                // Sites must not mistake the bucket for a deleted one with the same creation time.
+                if stored.version.was_written() {
+                    theirs.created = self.coordinator.site().clock.wall();
+                }
+            }
+            (Some(Entry::Credential(ours)), Entry::Credential(theirs))
+                if is_account_row(&ours.id) =>
+            {
+                continue_revisions(ours, theirs);
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes the changes of a plan, in which credentials and targets precede buckets.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Refused`] if the plan has conflicts or an entry is rejected, and
+    /// [`RegistryError::Unavailable`] if the import must be run again.
+    pub async fn restore(&self, plan: &RestorePlan) -> Result<(), RegistryError> {
+        if let Some(entry) = plan.conflicts().next() {
+            let reason = format!("{entry} differs from the export");
+            return Err(RegistryError::Refused { reason });
+        }
+        self.require_outbox_support("the import of an export")?;
+        for (base, entry) in &plan.writes {
+            let key = entry.key();
+            let Err(error) = Box::pin(self.swap_entry(&key, *base, Some(entry))).await else {
+                continue;
+            };
+            let reason = format!("the import stopped at {key}, and can be run again: {error}");
+            return Err(match error {
+                RegistryError::Unavailable { .. }
+                | RegistryError::Superseded
+                | RegistryError::BucketChanging => RegistryError::Unavailable {
+                    outcome: crate::replication::Outcome::Unknown,
+                    reason,
+                },
+                _ => RegistryError::Refused { reason },
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! The write path of a cluster that is one of several sites. Every change to a global entry is
+//! committed at the principal site before it is stored here.
+//!
+//! # Failure handling
+//! - *This site's copy of the entry is stale.* The principal rejects the change. This site fetches
+//!   the entry, and the caller recomputes the change as after a conflict with another node.
+//! - *The principal commits the change, but this site fails before it stores the change.* The outcome
+//!   is reported as unknown, and synchronization stores the change later.
+//! - *The principal is unreachable at the last step of a bucket deletion.* The bucket is reactivated,
+//!   because it would otherwise reject writes until the principal returns.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use crate::replication::Outcome;
+
+use super::entries::{Entry, EntryDigest, EntryKey, PortableRow, StoredEntry};
+use super::error::RegistryError;
+use super::named_keys::{KeyName, id_of};
+use super::records::BucketRecord;
+use super::replicated_tables::{MissedMembers, Propagation};
+use super::service::Registry;
+
+/// The site that decides a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DecidingSite {
+    /// This site is the principal in this term, so storing the change commits it.
+    Local(u64),
+    /// Another site is the principal, and has committed the change.
+    Remote,
+}
+
+/// The site that performs a bucket deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeletingSite {
+    /// This site is the home of the bucket, and the copies at other sites are empty.
+    Local,
+    /// Another site is the home of the bucket, and has deleted it.
+    Remote,
+}
+
+/// Access to the other sites. This is a trait because a higher layer connects to them.
+#[async_trait]
+pub trait SiteLink: Send + Sync {
+    /// Commits `wanted` at the principal, unless this site is the principal.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Superseded`] if the principal's value does not have the digest `base`.
+    async fn commit(
+        &self,
+        key: &EntryKey,
+        base: Option<EntryDigest>,
+        wanted: Option<Entry>,
+    ) -> Result<DecidingSite, RegistryError>;
+
+    /// Fetches an entry from the principal and stores it.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if the principal is unreachable.
+    async fn refresh(&self, key: &EntryKey) -> Result<(), RegistryError>;
+
+    /// Notifies the other sites of a committed change, and waits briefly for them to apply it.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if this site stopped being the principal meanwhile.
+    async fn announce(&self, key: &EntryKey, decider: DecidingSite) -> Result<(), RegistryError>;
+
+    /// Deletes a bucket at its home, or checks its copies if this site is the home.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::BucketNotEmpty`] if another site has data.
+    async fn prepare_deletion(&self, bucket: &BucketRecord) -> Result<DeletingSite, RegistryError>;
+
+    /// Returns the name of this site.
+    fn local_name(&self) -> Option<String>;
+}
+
+/// The clusters to which a registry handle writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum WriteScope {
+    /// The principal site, and then this cluster.
+    #[default]
+    AllSites,
+    /// Only this cluster.
+    LocalSite,
+}
+
+impl Registry {
+    /// Returns a handle whose changes bypass the principal, for storing what the principal has
+    /// committed. The handle has its own row locks, because it is used while a change that holds a
+    /// row lock waits for it. Compare-and-swap still orders all changes.
+    #[must_use]
+    pub fn local_site(&self) -> Self {
+        Self { scope: WriteScope::LocalSite, row_locks: Arc::default(), ..self.clone() }
+    }
+
+    /// Returns the link to the other sites, or `None` if changes stay in this cluster.
+    pub(super) fn site_link(&self) -> Result<Option<Arc<dyn SiteLink>>, RegistryError> {
+        if self.scope == WriteScope::LocalSite || !self.has_sites() {
+            return Ok(None);
+        }
+        self.cache.sites().link().map(Some).ok_or_else(|| RegistryError::Unavailable {
+            outcome: Outcome::None,
+            reason: "this node has not connected to the other sites yet".to_owned(),
+        })
+    }
+
+    /// Replaces the row `expected` (or no row, if `None`) with `next` by compare-and-swap.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
+    /// has the current row, and the caller must recompute the change.
+    pub(super) async fn replace<R: PortableRow>(
+        &self,
+        expected: Option<&R>,
+        next: &R,
+        propagation: Propagation<'_>,
+    ) -> Result<MissedMembers, RegistryError> {
+        let Some(link) = self.site_link()? else {
+            return self.replace_locally(expected, next, propagation).await;
+        };
+        Box::pin(self.replace_globally(&*link, expected, next, propagation)).await
+    }
+
+    async fn replace_globally<R: PortableRow>(
+        &self,
+        link: &dyn SiteLink,
+        expected: Option<&R>,
+        next: &R,
+        propagation: Propagation<'_>,
+    ) -> Result<MissedMembers, RegistryError> {
+        let (key, secrets) = (next.entry_key(), self.cache.secrets());
+        let (before, after) =
+            (StoredEntry::of(expected, secrets), StoredEntry::of(Some(next), secrets));
+        // Each site retires a generation when its own data no longer depends on it.
+        let is_retirement = key.is_encryption_key() && after.digest.is_none();
+        if !key.is_global() || before.digest == after.digest || is_retirement {
+            return Box::pin(self.replace_locally(expected, next, propagation)).await;
+        }
+        self.check_propagation(propagation)?;
+        let decider = match link.commit(&key, before.digest, after.entry).await {
+            Ok(decider) => decider,
+            // The first encrypted write creates the default key, and must not need the principal.
+            Err(RegistryError::Unavailable { .. })
+                if key == EntryKey::Credential(id_of(&KeyName::usual(), 1)) =>
+            {
+                return Box::pin(self.replace_locally(expected, next, propagation)).await;
+            }
+            Err(error) => {
+                if let Some(active) = expected.and_then(R::reactivated) {
+                    Box::pin(self.replace_locally(expected, &active, Propagation::Quorum)).await?;
+                }
+                if error == RegistryError::Superseded {
+                    link.refresh(&key).await?;
+                }
+                return Err(error);
+            }
+        };
+        let missed = match Box::pin(self.replace_locally(expected, next, propagation)).await {
+            Ok(missed) => missed,
+            Err(error) if decider != DecidingSite::Remote => return Err(error),
+            // The caller must not repeat a change that the principal has committed.
+            Err(_) => {
+                link.refresh(&key).await.map_err(RegistryError::with_unknown_outcome)?;
+                MissedMembers::None
+            }
+        };
+        link.announce(&key, decider).await.map(|()| missed)
+    }
+}

@@ -1,0 +1,98 @@
+//! Changes to the bucket settings that every write must obey, such as subscriptions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::membership::facts::OUTBOX_REVISION;
+use crate::replication::{Level, Outcome};
+
+use super::error::RegistryError;
+use super::records::BucketRecord;
+use super::rows::BucketRow;
+use super::service::Registry;
+use super::settings::{BucketSettings, Subscriptions};
+
+/// The number of attempts for a change that conflicts with changes on other nodes.
+const ATTEMPTS_MAX: u64 = 12;
+
+impl Registry {
+    /// Returns whether any bucket has subscriptions.
+    #[must_use]
+    pub fn has_subscriptions(&self) -> bool {
+        self.cache.has_subscriptions()
+    }
+
+    /// Rejects the use of `feature` until every member has the outbox.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
+    pub fn require_outbox_support(&self, feature: &str) -> Result<(), RegistryError> {
+        let Some(older) = self.coordinator.member_below(OUTBOX_REVISION)? else { return Ok(()) };
+        let reason = format!(
+            "node {older} runs a release that does not support {feature}; upgrade it first"
+        );
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    /// Applies `edit` to a bucket's settings, and starts a new bucket epoch if they changed. When
+    /// this returns, no write that used the earlier settings can be acknowledged. `edit` is called
+    /// again if another node changed the bucket first.
+    ///
+    /// # Errors
+    /// Returns the error of `edit`, or [`RegistryError::Refused`] if the bucket would have
+    /// subscriptions without being `strong`. Returns [`RegistryError::Unavailable`] if too many
+    /// members are down or a member must be upgraded first.
+    pub async fn change_settings_fenced(
+        &self,
+        bucket: &BucketRecord,
+        edit: impl Fn(&mut BucketSettings) -> Result<(), RegistryError> + Send + Sync,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.require_outbox_support("notifications, replication, imports and sites")?;
+        let context = self.coordinator.site();
+        let change = |row: BucketRow| {
+            let mut settings = BucketSettings::clone(&row.settings);
+            edit(&mut settings)?;
+            if let Some(site) = self.site_name() {
+                settings.apply_placement(&site);
+            }
+            // An unchanged row is written again, because an earlier attempt may have reached too
+            // few members.
+            let epoch = row.epoch.saturating_add(u64::from(settings != *row.settings));
+            settings.subscriptions.assign_ids(epoch, context.clock.wall());
+            check_subscriptions(&settings.subscriptions, row.level)?;
+            Ok(BucketRow { epoch, settings: Arc::new(settings), ..row })
+        };
+        for attempt in 1..=ATTEMPTS_MAX {
+            match self.apply_fenced(&bucket.name, bucket.id, &change).await {
+                Ok(()) => return self.bucket_by_id(bucket.id).ok_or(RegistryError::NoSuchBucket),
+                Err(RegistryError::Superseded | RegistryError::Overtaken) => {
+                    let pause = Duration::from_millis(context.entropy.below(10 * attempt));
+                    context.clock.sleep(pause).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let reason = "the change repeatedly conflicted with other changes to the bucket".to_owned();
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+}
+
+/// Checks that a bucket with this level may have these subscriptions. Other levels merge concurrent
+/// writes, and would drop the pending changes of the losing write.
+pub(super) fn check_subscriptions(
+    subscriptions: &Subscriptions,
+    level: Level,
+) -> Result<(), RegistryError> {
+    let reason = match subscriptions.iter().count() {
+        0 => return Ok(()),
+        _ if level != Level::Strong => format!(
+            "notifications, replication, imports and site copies require the consistency level \
+             'strong', not '{level}'"
+        ),
+        count if count > Subscriptions::MAX => {
+            format!("a bucket can use at most {} targets, not {count}", Subscriptions::MAX)
+        }
+        _ => return Ok(()),
+    };
+    Err(RegistryError::Refused { reason })
+}

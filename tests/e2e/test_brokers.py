@@ -1,0 +1,173 @@
+"""The delivery of events to real Kafka, NATS and RabbitMQ servers."""
+
+import base64
+import json
+
+import pytest
+
+from brokers import KAFKA, LOGIN, NATS, PASSWORD, RABBITMQ, Kafka, Nats, NatsClient, RabbitMq
+from cluster import until
+from issuer import certificates
+from receivers import DELIVERY_SECONDS, object_of, subscribe, target, wait_for_target
+
+pytestmark = pytest.mark.lengthy
+needs_nats = pytest.mark.skipif(not NATS.exists(), reason="NATS is not installed")
+KEYS = [f"key {n}" for n in range(6)]
+
+
+@pytest.fixture(scope="module")
+def node(new_module_cluster):
+    return new_module_cluster().nodes[0]
+
+
+def write(node, bucket, sizes):
+    s3 = node.s3()
+    for size in sizes:
+        for key in KEYS:
+            s3.put_object(Bucket=bucket, Key=key, Body=b"x" * size)
+
+
+def receive_in_order(messages, fetch, sizes):
+    """Adds fetched messages until each key has an event of each size, and checks their order."""
+
+    def sizes_by_key():
+        objects = [object_of(it) for it in messages if it["Records"]]
+        return {key: list(dict.fromkeys(it["size"] for it in objects if it["key"] == key)) for key in KEYS}
+
+    def is_complete():
+        messages.extend(fetch())
+        return all(len(found) >= len(sizes) for found in sizes_by_key().values())
+
+    until(is_complete, DELIVERY_SECONDS, lambda: str(sizes_by_key()))
+    assert sizes_by_key() == dict.fromkeys(KEYS, sizes)
+
+
+def probe(node, name, url, *flags):
+    """Adds a target and returns the error of its test, if any."""
+    target(node, "add", name, url, *flags)
+    return json.loads(node.cli("target", "test", name, "-o", "json", check=False).stdout)["error"]
+
+
+def wait_for_error(node, bucket, text=""):
+    return wait_for_target(node, bucket, lambda it: it["last_error"] and text in it["last_error"])
+
+
+@pytest.mark.skipif(not KAFKA.exists(), reason="Kafka is not installed")
+def test_kafka_receives_the_events_from_before_its_start_and_after_its_crash(node, tmp_path):
+    kafka, server, messages, partitions = pytest.importorskip("kafka"), Kafka(tmp_path), [], set()
+    bucket = subscribe(node, f"kafka://127.0.0.1:{server.port}/events")
+
+    def consume(sizes):
+        consumer = kafka.KafkaConsumer(bootstrap_servers=f"127.0.0.1:{server.port}", auto_offset_reset="earliest")
+        wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+        consumer.subscribe(["events"])
+
+        def fetch():
+            records = [record for batch in consumer.poll(500).values() for record in batch]
+            partitions.update((record.key.decode(), record.partition) for record in records)
+            return [json.loads(record.value) for record in records]
+
+        receive_in_order(messages, fetch, sizes)
+        consumer.close()
+
+    write(node, bucket, [1, 2])
+    wait_for_error(node, bucket, "Kafka")
+    with server.started():
+        consume([1, 2])
+        secure, trust = f"127.0.0.1:{server.tls_port}/tests", ("--ca-file", server.ca)
+        assert probe(node, "sasl-plain", f"kafka+tls://{LOGIN}{secure}", *trust) is None
+        assert probe(node, "sasl-scram", f"kafka+tls://{LOGIN}{secure}?sasl=scram-sha-512", *trust) is None
+        error = probe(node, "sasl-wrong", f"kafka+tls://writer:hunter2@{secure}", *trust)
+        assert error and "hunter2" not in error + node.log_text()
+    write(node, bucket, [3])
+    wait_for_error(node, bucket)
+    with server.started():
+        consume([1, 2, 3])
+    assert sorted(key for key, _ in partitions) == [f"{bucket}/{key}" for key in KEYS]
+
+
+@needs_nats
+def test_jetstream_stores_each_event_once_across_a_crash(node, tmp_path):
+    server, messages = Nats(tmp_path, f'jetstream {{ store_dir: "{tmp_path}/data" }}'), []
+
+    def fetch():
+        stored = client.request("STREAM.MSG.GET.events", {"seq": len(messages) + 1}).get("message")
+        assert not stored or b"Nats-Msg-Id" in base64.b64decode(stored["hdrs"])
+        return [json.loads(base64.b64decode(stored["data"]))] if stored else []
+
+    with server.started():
+        client, address = NatsClient(server.port), f"nats://127.0.0.1:{server.port}"
+        assert "error" not in client.request("STREAM.CREATE.events", {"name": "events", "subjects": ["s3.>"]})
+        bucket = subscribe(node, f"{address}/s3.events")
+        write(node, bucket, [1, 2])
+        receive_in_order(messages, fetch, [1, 2])
+        assert "no JetStream stream" in probe(node, "no-stream", f"{address}/other?jetstream=on")
+        client.request("STREAM.CREATE.small", {"name": "small", "subjects": ["small"], "max_msg_size": 8})
+        assert "JetStream rejected" in probe(node, "small", f"{address}/small")
+    write(node, bucket, [3])
+    wait_for_error(node, bucket)
+    with server.started():
+        client = NatsClient(server.port)
+        receive_in_order(messages, fetch, [1, 2, 3])
+        assert not fetch() and len(messages) == 3 * len(KEYS)
+
+
+@needs_nats
+def test_nats_without_jetstream_passes_events_to_subscribers(node, tmp_path):
+    server = Nats(tmp_path)
+    with server.started():
+        client = NatsClient(server.port)
+        client.subscribe("events")
+        bucket = subscribe(node, f"nats://127.0.0.1:{server.port}/events")
+        write(node, bucket, [1, 2])
+        receive_in_order([], lambda: [client.receive()], [1, 2])
+        wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+
+
+@needs_nats
+def test_nats_with_tls_and_permissions(node, tmp_path):
+    ca, certificate, key = certificates(tmp_path)
+    user = f'{{ user: writer, password: "{PASSWORD}", permissions: {{ publish: {{ deny: "denied" }} }} }}'
+    tls = f'tls {{ cert_file: "{certificate}", key_file: "{key}" }}'
+    server = Nats(tmp_path, f"{tls}\nauthorization {{ users: [{user}] }}")
+    address = f"127.0.0.1:{server.port}"
+    with server.started():
+        assert probe(node, "nats-tls", f"nats+tls://{LOGIN}{address}/events", "--ca-file", ca) is None
+        assert "certificate" in probe(node, "nats-untrusted", f"nats+tls://{LOGIN}{address}/events")
+        assert "authorization" in probe(node, "nats-wrong", f"nats+tls://writer:x@{address}/events", "--ca-file", ca)
+        assert "ermissions" in probe(node, "nats-denied", f"nats+tls://{LOGIN}{address}/denied", "--ca-file", ca)
+
+
+@pytest.mark.skipif(not RABBITMQ.exists(), reason="RabbitMQ is not installed")
+def test_rabbitmq_keeps_unroutable_events_pending_and_survives_a_crash(node, tmp_path):
+    pika, server, messages = pytest.importorskip("pika"), RabbitMq(tmp_path), []
+    address = f"amqp://{LOGIN}127.0.0.1:{server.port}"
+
+    def connect():
+        return pika.BlockingConnection(pika.URLParameters(f"{address}/%2F?heartbeat=0")).channel()
+
+    def fetch(queue="events"):
+        _, properties, body = channel.basic_get(queue, auto_ack=True)
+        assert not body or (properties.delivery_mode, properties.content_type) == (2, "application/json")
+        return [json.loads(body)] if body else []
+
+    with server.started():
+        channel, bucket = connect(), subscribe(node, f"{address}?exchange=amq.topic&routing_key=s3.events")
+        write(node, bucket, [1, 2])
+        wait_for_error(node, bucket, "unroutable")
+        channel.queue_declare("events", durable=True, arguments={"x-max-length": 1000})
+        channel.queue_bind("events", "amq.topic", "s3.#")
+        receive_in_order(messages, fetch, [1, 2])
+
+        assert probe(node, "existing-queue", f"{address}/?queue=events") is None
+        secure = f"amqps://{LOGIN}127.0.0.1:{server.tls_port}?queue=new"
+        assert probe(node, "amqp-tls", secure, "--ca-file", server.ca) is None
+        assert fetch("new")[0]["Event"] == "s3:TestEvent"
+        assert "NOT_FOUND" in probe(node, "no-exchange", f"{address}?exchange=missing")
+        error = probe(node, "amqp-wrong", f"amqp://writer:hunter2@127.0.0.1:{server.port}?queue=events")
+        assert error and "hunter2" not in error + node.log_text()
+    write(node, bucket, [3])
+    wait_for_error(node, bucket)
+    with server.started():
+        channel = connect()
+        receive_in_order(messages, fetch, [1, 2, 3])

@@ -1,0 +1,45 @@
+"""The console's list of sites, in Chromium."""
+
+import pytest
+from playwright.sync_api import expect
+
+from site_pair import SitePair
+from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
+
+pytestmark = pytest.mark.lengthy
+
+
+def test_an_operator_adds_and_promotes_a_site_and_sees_it_fail(request, new_cluster):
+    east, west = (new_cluster(1).nodes[0] for _ in range(2))
+    tab = request.getfixturevalue("new_tab")(east.admin_url).as_operator(east.cluster.token)
+
+    tab.go("#/sites")
+    expect(tab.page.get_by_text("This cluster has no sites")).to_be_visible()
+    tab.press("Add site")
+    tab.type("Name of the new site", "west")
+    tab.type("S3 endpoints of the new site", west.endpoint)
+    tab.type("Invitation", west.cli("site", "invite").stdout.strip())
+    tab.confirm("Add site")
+    expect(tab.row("Sites", "west")).to_contain_text("in sync")
+
+    tab.press("Promote")
+    tab.confirm("Promote")
+    expect(tab.row("Sites", "west")).to_contain_text("principal")
+    west.kill()
+    expect(tab.row("Sites", "west")).to_contain_text("unreachable", timeout=30_000)
+
+
+def test_an_operator_adds_a_copy_and_switches_to_it(request, new_cluster):
+    sites = SitePair(new_cluster(1), new_cluster(1))
+    bucket = sites.new_bucket()
+    tab = request.getfixturevalue("new_tab")(sites.east.admin_url).as_operator(sites.east.cluster.token)
+
+    tab.go("#/sites")
+    tab.press("Copies")
+    tab.type("Sites with a copy", "west")
+    tab.confirm("Save")
+    expect(tab.row("Buckets", bucket)).to_contain_text("west ready", timeout=60_000)
+    tab.press("Change home")
+    tab.confirm("Change home")
+    expect(tab.row("Buckets", bucket)).to_contain_text("east ready", timeout=60_000)
+    sites.close()

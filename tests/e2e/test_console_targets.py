@@ -1,0 +1,51 @@
+"""The console's targets and notification rules, in Chromium."""
+
+import pytest
+from playwright.sync_api import expect
+
+from receivers import Webhook, target
+from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
+
+pytestmark = pytest.mark.lengthy
+
+
+def test_an_operator_adds_a_target_and_a_rule_and_sees_the_backlog(request, cluster, s3, bucket):
+    node, hook = cluster.nodes[0], Webhook().start()
+    request.addfinalizer(hook.stop)
+    tab = request.getfixturevalue("new_tab")(node.admin_url).as_operator(cluster.token)
+
+    def press_in_row(label):
+        tab.press(label, tab.row("Targets", "from-console"))
+
+    tab.follow("Targets")
+    tab.press("Add event target")
+    for label, text in {"Name": "from-console", "URL": hook.url, "Token": "hunter2"}.items():
+        tab.type(label, text)
+    assert "hunter2" not in tab.top.inner_text()
+    tab.press("Add")
+    tab.sees("arn:aws:sqs:::from-console")
+    tab.confirm("Done")
+    press_in_row("Test")
+    tab.sees("passed the test")
+
+    tab.go(f"#/settings?bucket={bucket}&setting=notifications")
+    tab.press("Add rule")
+    tab.type("Destination ARN", "arn:aws:sqs:::from-console")
+    tab.type("Suffix", ".jpg")
+    tab.press("Save")
+    expect(tab.row("Deliveries", "from-console")).to_be_visible()
+    expect(tab.page.get_by_label("Suffix", exact=True)).to_have_value(".jpg")
+    hook.respond = lambda _: 503
+    s3.put_object(Bucket=bucket, Key="a.jpg", Body=b"")
+
+    tab.follow("Targets")
+    tab.sees("responded with 503")
+    press_in_row("Edit")
+    tab.type("Backlog limit", "77")
+    tab.confirm("Save")
+    changed = target(node, "info", "from-console")
+    assert (changed["backlog_limit"], changed["has_auth_token"], changed["url"]) == (77, True, hook.url)
+    press_in_row("Remove")
+    tab.sees("discards 1 pending change")
+    tab.confirm("Remove")
+    assert "QueueConfigurations" not in s3.get_bucket_notification_configuration(Bucket=bucket)
