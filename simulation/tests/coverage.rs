@@ -82,7 +82,10 @@ fn every_test_named_in_the_mutation_table_exists() {
             None if package.join(&main).exists() => (main, name),
             None => (format!("tests/{target}.rs"), name),
         };
-        let text = fs::read_to_string(package.join(&file)).unwrap_or_default();
+        // A `tests` module is either a file of its own or inline in its parent's file.
+        let text = fs::read_to_string(package.join(&file))
+            .or_else(|_| fs::read_to_string(package.join(file.replace("/tests.rs", ".rs"))))
+            .unwrap_or_default();
 
         assert!(text.contains(&format!("fn {name}()")), "{name} is not in {file}");
     }

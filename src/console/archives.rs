@@ -2,7 +2,7 @@
 //!
 //! A browser cannot add the session header to a download, so a download has two steps. The session
 //! first posts its selection. The node lists the selected folders and returns a URL with a random
-//! ticket. The browser then requests that URL, and [`archive_stream`](super::archive_stream) sends
+//! ticket. The browser then requests that URL, and [`archive_stream`] sends
 //! the archive.
 //!
 //! # Invariants
