@@ -278,8 +278,7 @@ install_brokers() {
 ARGUMENTS=("$@")
 install_debian
 install_python
-install_javascript
-install_go
+if wanted test_sdks.py test_balanced.py; then install_javascript; install_go; fi
 if wanted test_backups.py; then install_backups; fi
 if wanted test_console.py test_console_browser.py test_console_values.py test_console_sign_on.py test_keycloak.py; then install_browser; fi
 if wanted test_audit_log.py test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
@@ -287,7 +286,7 @@ if wanted test_minio_admin.py test_minio_import.py test_watching.py; then instal
 if wanted test_minio_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_replication_minio.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
 if wanted test_console_replication.py; then install_browser; fi
-if wanted test_console_targets.py; then install_browser; fi
+if wanted test_console_targets.py test_console_sites.py test_console_identities.py; then install_browser; fi
 if wanted test_notifications.py; then install_minio_client; fi
 if wanted test_brokers.py && [[ $* != *"not lengthy"* ]]; then install_brokers; fi
 if wanted test_bucket_import.py && [[ $* != *"not lengthy"* ]]; then install_minio_server; fi
