@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.request
 
@@ -23,6 +24,9 @@ GIVEN_PORTS = set()
 # Each process of a run that is spread over several draws its ports from a range of its own.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 4
 PORTS = range(20000 + 2500 * WORKER, 22500 + 2500 * WORKER)
+# A new session parses the service models again, which takes 30 times as long as creating a client.
+# Sessions are not thread-safe, but their clients are.
+_SESSION, _SESSION_LOCK = boto3.session.Session(), threading.Lock()
 
 
 class NodeEnded(Exception):
@@ -302,15 +306,16 @@ class Cluster:
             proxies={},
             **options,
         )
-        return boto3.session.Session().client(
-            "s3",
-            endpoint_url=endpoint,
-            region_name=REGION,
-            aws_access_key_id=key[0],
-            aws_secret_access_key=key[1],
-            verify=verify,
-            config=config,
-        )
+        with _SESSION_LOCK:
+            return _SESSION.client(
+                "s3",
+                endpoint_url=endpoint,
+                region_name=REGION,
+                aws_access_key_id=key[0],
+                aws_secret_access_key=key[1],
+                verify=verify,
+                config=config,
+            )
 
     def more(self, count=1):
         """So many nodes more, which run and wait to be added."""
