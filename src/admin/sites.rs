@@ -42,7 +42,7 @@ pub struct SetSiteRequest {
 pub struct RemoveSiteQuery {
     /// Whether to drop the site's copies of buckets.
     pub force: bool,
-    /// Whether to give up the objects of the buckets that only this site stores, if it is
+    /// Whether to give up the objects of the buckets that have no complete copy, if the site is
     /// unreachable. This implies `force`.
     pub abandon_buckets: bool,
 }

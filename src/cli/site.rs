@@ -53,7 +53,7 @@ pub(super) enum SiteCommand {
         /// Also drop the site's copies of buckets
         #[arg(long)]
         force: bool,
-        /// Give up the objects of the buckets that only this site stores, if the site is unreachable
+        /// Give up the objects of the buckets that have no complete copy, if the site is unreachable
         #[arg(long)]
         abandon_buckets: bool,
     },

@@ -203,6 +203,16 @@ pub struct Manifest {
     pub entries: BTreeMap<EntryKey, EntryDigest>,
 }
 
+impl Manifest {
+    /// Returns the digest of all entries except the encryption keys, which can differ between sites
+    /// that are in sync.
+    #[must_use]
+    pub fn digest_without_keys(&self) -> EntryDigest {
+        let entries = self.entries.iter().filter(|(key, _)| !key.is_encryption_key());
+        EntryDigest::of(&entries.collect::<Vec<_>>())
+    }
+}
+
 /// The identity of one write to a row. A compare-and-swap on it cannot succeed twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowVersion(Option<EntryDigest>);

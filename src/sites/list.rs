@@ -8,6 +8,7 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 
 use crate::env::{Entropy, UnixMillis};
+use crate::registry::EntryDigest;
 
 use super::error::SiteError;
 
@@ -116,6 +117,9 @@ pub(super) struct Takeover {
     pub(super) term: u64,
     /// The time up to which the new principal had all changes, or zero if it is unknown.
     pub(super) synced_until: UnixMillis,
+    /// The digest of the new principal's entries at the promotion, without the encryption keys.
+    #[serde(default)]
+    pub(super) entries: Option<EntryDigest>,
 }
 
 /// The sites and their principal. Only the principal changes the list, except by a forced promotion.

@@ -30,8 +30,8 @@ pub enum Removal {
     Safe,
     /// The site may have copies, which are dropped together with their undelivered changes.
     DropCopies,
-    /// An unreachable site may also be the only site that stores a bucket. Such a bucket continues
-    /// empty, with the principal as its home.
+    /// An unreachable site may also be the home of a bucket that has no complete copy. Such a bucket
+    /// continues with the objects of an incomplete copy, or else empty at the principal.
     AbandonBuckets,
 }
 
@@ -149,10 +149,10 @@ impl Sites {
         let forget = |settings: &mut BucketSettings| {
             let Some(placement) = &mut settings.placement else { return Ok(()) };
             if placement.home == name
-                && placement.copies.is_empty()
+                && !placement.has_successor()
                 && removal == Removal::AbandonBuckets
             {
-                **placement = Placement { term: placement.term + 1, ..Placement::at(&own.local) };
+                placement.abandon_home(&own.local);
             }
             let forgotten = placement.apply(&PlacementChange::Forget(name.to_owned()));
             forgotten.map_err(|error| RegistryError::Refused { reason: error.to_string() })
@@ -187,7 +187,7 @@ impl Sites {
             buckets.iter().filter(|it| it.settings.placement.as_deref().is_some_and(test)).collect()
         };
         let may_abandon = removal == Removal::AbandonBuckets && !self.is_reachable(site);
-        let homes = matching(&|it| it.home == site && !(may_abandon && it.copies.is_empty()));
+        let homes = matching(&|it| it.home == site && (!may_abandon || it.has_successor()));
         if !homes.is_empty() {
             return Err(SiteError::Refused(format!(
                 "cannot remove site '{site}', because it is the home of these buckets: {}; move \
@@ -317,11 +317,12 @@ impl Sites {
             return Ok(());
         }
         let synced_until = self.state.sync.lock().synced.map(|(_, at)| at).unwrap_or_default();
+        let entries = Some(self.registry().manifest().digest_without_keys());
         self.change_membership(|stored| {
             let list = Arc::make_mut(&mut stored.list);
             (list.term, list.revision) = (list.term + 1, list.revision + 1);
             (list.principal, list.handover_from) = (stored.local.clone(), None);
-            list.takeover = Some(Takeover { term: list.term, synced_until });
+            list.takeover = Some(Takeover { term: list.term, synced_until, entries });
             stored.reconciled_term = list.term;
             Ok(())
         })

@@ -319,13 +319,14 @@ impl Sites {
                 theirs.entries.keys().chain(ours.entries.keys()).filter(differs).cloned().collect()
             }
         };
-        self.record_lost_changes(own, &keys).await?;
+        self.record_lost_changes(own, &ours, &keys).await?;
         Ok(keys.into_iter().collect())
     }
 
     async fn record_lost_changes(
         &self,
         own: &Membership,
+        ours: &Manifest,
         differing: &BTreeSet<EntryKey>,
     ) -> Result<(), SiteError> {
         let Some(takeover) = own.list.takeover.filter(|it| it.term > own.reconciled_term) else {
@@ -337,7 +338,12 @@ impl Sites {
             let verb = if stored.digest.is_some() { "created or changed" } else { "deleted" };
             (stored.changed.0 > known_until).then(|| format!("{key} was {verb}"))
         };
-        let lost: Vec<String> = differing.iter().filter_map(describe).collect();
+        // If the new principal started with this site's entries, every difference is a later change
+        // of its own, such as the failover of a bucket.
+        let lost: Vec<String> = match takeover.entries == Some(ours.digest_without_keys()) {
+            true => Vec::new(),
+            false => differing.iter().filter_map(describe).collect(),
+        };
         for change in &lost {
             tracing::warn!(
                 change,

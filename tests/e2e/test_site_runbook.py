@@ -72,6 +72,7 @@ def test_site_is_killed_failed_over_and_brought_back_under_load(new_cluster):
         print(f"longest PUT during the failback: {writers.longest:.1f} s")
 
     assert not writers.failures
+    assert not any(it["lost_changes"] for it in report(sites.east, "site", "list")["sites"])
     for cluster in (east, west):
         s3 = cluster.nodes[2].s3()
         eventually(lambda s3=s3: writers.etags().items() <= contents(s3, bucket).items(), "no write is missing")

@@ -18,6 +18,7 @@ use quorate::client::outbound::{
 };
 use quorate::env::Workers;
 use quorate::node::Node;
+use quorate::registry::settings::BucketSettings;
 use quorate::registry::{CreateBucket, OwnerId, Registry, RegistryError};
 use quorate::replication::{Level, Outcome};
 use quorate::sites::{AddSite, SiteAddress, Sites};
@@ -274,5 +275,48 @@ fn isolated_principal_steps_down_and_reports_its_lost_change() {
             network.site("a").report().sites[0].lost_changes,
             ["set was created or changed"]
         );
+    });
+}
+
+#[test]
+fn changes_of_the_new_principal_are_not_reported_as_lost() {
+    with_sites(1, |network| async move {
+        network.start_workers();
+        network.insert("a", 1).await.unwrap();
+        network.isolated.lock().insert("a");
+        Box::pin(network.site("c").force_promote("b")).await.unwrap();
+        network.insert("b", 2).await.unwrap();
+
+        network.isolated.lock().clear();
+        network.sleep(5_000).await;
+
+        assert_eq!(network.set("a"), [1, 2].into());
+        assert_eq!(network.site("a").report().sites[0].lost_changes, Vec::<String>::new());
+    });
+}
+
+#[test]
+fn site_keeps_a_placement_that_the_new_principal_has_missed() {
+    with_sites(1, |network| async move {
+        network.start_workers();
+        let (registry, owner) = (network.registry("c"), OwnerId("o".to_owned()));
+        let request = CreateBucket::new("data".parse().unwrap(), owner, Level::Strong);
+        let bucket = registry.create_bucket(request).await.unwrap();
+        network.sleep(3_000).await;
+        network.isolated.lock().insert("b");
+        let next_term = |settings: &mut BucketSettings| {
+            settings.placement.as_mut().unwrap().term += 1;
+            Ok(())
+        };
+        Box::pin(registry.change_settings_fenced(&bucket, next_term)).await.unwrap();
+        Box::pin(network.site("b").force_promote("b")).await.unwrap();
+
+        network.isolated.lock().clear();
+        network.sleep(5_000).await;
+
+        let (kept, report) = (registry.bucket("data").unwrap(), network.site("c").report());
+        assert_eq!(report.principal.as_deref(), Some("b"));
+        assert_eq!(kept.settings.placement.as_ref().unwrap().term, 2);
+        assert!(report.sites[2].unapplied.concat().contains("outdated placement"), "{report:?}");
     });
 }

@@ -208,6 +208,22 @@ impl Placement {
         self.copies.contains(site) && !self.filling.contains(site) && !self.leaving.contains(site)
     }
 
+    /// Returns whether a forced failover can replace the home.
+    #[must_use]
+    pub fn has_successor(&self) -> bool {
+        self.copies.iter().any(|site| self.can_take_over(site))
+    }
+
+    /// Gives up a lost home that has no successor. An incomplete copy becomes the home, because it
+    /// has the only remaining objects. Without any copy, `fallback` does.
+    pub fn abandon_home(&mut self, fallback: &str) {
+        let home = self.copies.first().map_or(fallback, String::as_str).to_owned();
+        self.forget(&home);
+        self.home = home;
+        self.term = self.term.saturating_add(1);
+        self.frozen = None;
+    }
+
     fn replace_home(&mut self, to: &str) -> String {
         let former = std::mem::replace(&mut self.home, to.to_owned());
         self.copies.remove(to);
@@ -278,6 +294,19 @@ mod tests {
             Err(PlacementConflict::Thawed),
             "an undrained home is replaced"
         );
+    }
+
+    #[test]
+    fn abandoned_home_is_replaced_by_an_incomplete_copy_or_else_by_the_fallback() {
+        let (mut alone, mut filling) = (Placement::at("a"), Placement::at("a"));
+        filling.apply(&PlacementChange::AddCopy("b".to_owned())).unwrap();
+        assert!(after(&[]).unwrap().has_successor() && !filling.has_successor());
+
+        alone.abandon_home("c");
+        filling.abandon_home("c");
+
+        assert_eq!(alone, Placement { term: 2, ..Placement::at("c") });
+        assert_eq!(filling, Placement { term: 2, ..Placement::at("b") });
     }
 
     #[test]
