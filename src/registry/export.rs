@@ -18,6 +18,7 @@ use crate::replication::Outcome;
 use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
 use super::secret_box::{SecretBox, SecretRole};
+use super::secret_rotation::ROTATION_MARKER_ID;
 use super::service::Registry;
 use super::site_rows::{SESSION_KEY_ID, is_local_row};
 
@@ -184,6 +185,11 @@ impl ExportFile {
     }
 }
 
+/// Returns whether a row of the credentials table has a meaning in another cluster.
+fn is_exported(id: &str) -> bool {
+    !(is_local_row(id) || id == SESSION_KEY_ID || id == ROTATION_MARKER_ID)
+}
+
 /// Derives the cipher for a passphrase. This needs 64 MiB and blocks the thread.
 fn derive_cipher(passphrase: &str, salt: &str) -> Option<SecretBox> {
     let (mut key, (memory, passes, lanes)) = ([0; 32], ARGON2);
@@ -248,8 +254,7 @@ impl Registry {
     fn exported_entries(&self) -> (Vec<Entry>, Vec<String>) {
         let (mut entries, mut omitted) = (Vec::new(), Vec::new());
         for key in self.entry_keys() {
-            if matches!(&key, EntryKey::Credential(id) if is_local_row(id) || id == SESSION_KEY_ID)
-            {
+            if matches!(&key, EntryKey::Credential(id) if !is_exported(id)) {
                 continue;
             }
             let stored = self.entry(&key);
@@ -316,6 +321,13 @@ mod tests {
         };
         let file = file.seal(&[], (&cipher("a"), SecretRole::Current), &OsEntropy::new()).unwrap();
         (file.clone(), serde_json::to_string_pretty(&file).unwrap())
+    }
+
+    #[test]
+    fn rows_that_describe_one_cluster_are_not_exported() {
+        let ids = ["key:#secret", "key:#sessions", "key:#document:local/sites", "key:*", "QK1"];
+
+        assert_eq!(ids.map(super::is_exported), [false, false, false, true, true]);
     }
 
     #[test]
