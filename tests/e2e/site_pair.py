@@ -21,8 +21,10 @@ class Link:
         self.endpoint = f"http://127.0.0.1:{self.port}"
         self.is_cut, self.writers = False, set()
         self.loop = asyncio.new_event_loop()
-        self.server = self.loop.run_until_complete(asyncio.start_server(self._accept, "127.0.0.1", self.port))
+        # The loop runs only in its own thread, because Playwright may already run one in this thread.
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
+        listening = asyncio.start_server(self._accept, "127.0.0.1", self.port)
+        self.server = asyncio.run_coroutine_threadsafe(listening, self.loop).result(PATIENCE)
 
     async def _accept(self, reader, writer):
         writers = {writer}

@@ -10,6 +10,7 @@ from botocore.exceptions import ClientError
 from cluster import free_port, until
 from iam_accounts import FULL_ACCESS, client, session_key
 from refusals import refused, send
+from site_pair import SitePair, copy_states, placement
 
 PATIENCE = 60
 
@@ -294,6 +295,7 @@ def test_settings_freeze_without_the_principal_until_a_forced_promotion(pair):
     assert (report(east)["principal"], report(east)["term"]) == ("west", 2)
     assert tag_of(east.s3(west.cluster.key), bucket) == "after"
     assert f"credential {unknown[0]} was created or changed" in site(west, "east")["lost_changes"]
+    # Health reports an entry that cannot be applied only after a few seconds.
     eventually(lambda: {"SITE_CHANGES_LOST", "SITE_REGISTRY_STALE"} <= set(findings(east)), "health reports both")
     assert east.s3().get_object(Bucket=kept, Key="k")["Body"].read() == b"only at east"
     east.s3().delete_object(Bucket=kept, Key="k")
@@ -336,3 +338,39 @@ def test_a_lost_site_can_be_removed_by_abandoning_its_buckets(pair):
     west.start(wait="ready")
     eventually(lambda: not report(west)["sites"], "west has left")
     assert west.s3().get_object(Bucket=bucket, Key="k")["Body"].read() == b"west"
+
+
+@pytest.mark.lengthy
+def test_a_lost_site_can_be_removed_while_a_copy_of_its_bucket_is_filling(new_cluster):
+    sites = SitePair(new_cluster(1), new_cluster(1))
+    east, west = sites.east, sites.west
+    bucket = new_bucket(west.s3())
+    # West can no longer reach east, so it cannot fill the copy.
+    sites.links[0].cut()
+    east.cli("bucket", "set", bucket, "--copies", "east")
+    west.kill()
+    assert copy_states(east, bucket) == ["filling"]
+
+    east.cli("site", "remove", "west", "--abandon-buckets")
+
+    assert (placement(east, bucket)["home"], copy_states(east, bucket)) == ("east", [])
+    east.s3().put_object(Bucket=bucket, Key="k", Body=b"")
+    sites.close()
+
+
+@pytest.mark.lengthy
+def test_a_site_that_lost_its_secret_becomes_a_separate_cluster_with_its_objects(pair):
+    _, west = pair
+    bucket = new_bucket(west.s3())
+    west.s3().put_object(Bucket=bucket, Key="k", Body=b"west")
+    west.stop()
+    west.write_config(secret=secrets.token_hex(32))
+    west.start()
+
+    delete = ("key", "delete", "key:#document:local/sites", "--force")
+    eventually(lambda: west.cli(*delete, check=False).returncode == 0, "the site list is deleted")
+    key = west.cluster.create_key("rescue")
+    west.cli("key", "grant", key[0], bucket, "--read")
+
+    assert report(west)["sites"] == []
+    assert west.s3(key).get_object(Bucket=bucket, Key="k")["Body"].read() == b"west"

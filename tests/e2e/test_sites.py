@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from cluster import clean_environment, free_port
 from kv import Kv
 from site_pair import SitePair, Writers, contents, copy_states, eventually, placement, read, report
+from test_watching import CREATED, Listener
 
 WEBSITE_PORT = free_port()
 
@@ -154,6 +155,32 @@ def test_switch_under_load_loses_nothing(sites):
     assert agrees(sites.west, bucket) and placement(sites.west, bucket)["copies"][0]["agreed_unix_ms"]
 
 
+def test_listener_at_the_former_home_ends_after_a_switch(sites):
+    bucket = sites.new_bucket("--copies", "west")
+
+    with Listener(sites.east, bucket, [CREATED], ping=1) as listener:
+        sites.east.cli("site", "switch", bucket, "--to", "west")
+        eventually(lambda: listener.line() == "ended", "the stream ends")
+
+
+def test_sites_forward_and_replicate_over_https(new_cluster):
+    east, west = (new_cluster(1).nodes[0] for _ in range(2))
+    add = ["site", "add", "west", west.tls_endpoint, "--site-admin-url", west.admin_url]
+    add += ["--site-token", west.cluster.token, "--local-url", east.tls_endpoint, "--local-ca-file", east.certificate]
+    untrusted = east.cli(*add, "--ca-file", east.certificate, check=False)
+    assert untrusted.returncode == 1 and "certificate" in untrusted.stderr
+    east.cli(*add, "--ca-file", west.certificate)
+    s3, body = west.s3(east.cluster.key), secrets.token_bytes(300_000)
+    east.s3().create_bucket(Bucket="secure")
+
+    eventually(lambda: placement(west, "secure"), "west knows the bucket")
+    assert served_by(s3.put_object(Bucket="secure", Key="k", Body=body, ServerSideEncryption="AES256")) == "main"
+    east.cli("bucket", "move", "secure", "--to", "west")
+
+    assert served_by(east.s3().head_object(Bucket="secure", Key="k")) == "west"
+    assert read(east.s3(), "secure", "k") == body
+
+
 def test_move_keeps_versions_and_locks_and_can_be_reversed(sites):
     east, bucket = sites.east.s3(), f"t-{secrets.token_hex(6)}"
     east.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
@@ -251,6 +278,7 @@ def test_failover_reports_the_risk_and_failback_recovers_the_late_writes(sites):
     at_risk = next(it for it in plan["buckets"] if it["bucket"] == bucket)
     assert at_risk["replicated_until_unix_ms"] < cut_at * 1000 and lonely in plan["without_copy"]
     assert placement(sites.west, bucket)["home"] == "east"
+    assert "cannot remove a copy" in sites.west.cli("bucket", "set", bucket, "--copies", "none", check=False).stderr
     sites.west.cli("site", "failover", "east", "--bucket", bucket, "--force")
     assert (read(west, bucket, "early"), read(west, bucket, "late")) == (b"early", None)
     assert "BUCKET_FAILED_OVER" in findings(sites.west)
