@@ -36,7 +36,7 @@ CLUSTER := scripts/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
-	sites sites-stop sites-clean site-kill \
+	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	benchmark-events benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
@@ -127,6 +127,9 @@ sites-clean: ## Stop both local sites and delete their data
 
 site-kill: ## Kill all nodes of one local site (SITE=east)
 	@scripts/local-sites.sh kill "$(SITE)"
+
+site-start: ## Start the nodes of one local site again (SITE=east)
+	@scripts/local-sites.sh start-site "$(SITE)"
 
 bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)

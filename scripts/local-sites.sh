@@ -50,12 +50,24 @@ start() {
             "$site" "${FIRST_PORT[$site]}" "$((FIRST_PORT[$site] + 1))"
         printf '  source .local-sites/%s/cluster.env\n' "$site"
     done
-    printf '\nNext: make site-kill SITE=east, make sites, make sites-stop, make sites-clean\n'
+    printf '\nNext: make site-kill SITE=east, make site-start SITE=east, make sites-stop, make sites-clean\n'
+}
+
+# Checks the site $1 for the make target $2.
+require_site() {
+    [[ "$1" =~ ^(east|west)$ ]] || fail "specify the site with SITE, for example: make $2 SITE=east"
+    [[ -e "$SITES/joined" ]] || fail "no local sites exist; run make sites"
+}
+
+start_site() {
+    require_site "${1:-}" site-start
+    cluster "$1" start >/dev/null
+    at_site "$1" site list
 }
 
 kill_site() {
     local i
-    [[ "${1:-}" =~ ^(east|west)$ ]] || fail "specify the site with SITE, for example: make site-kill SITE=east"
+    require_site "${1:-}" site-kill
     for i in $(nodes_of "$1"); do cluster "$1" node-kill "$i"; done
 }
 
@@ -63,8 +75,9 @@ command=${1:-}
 shift || true
 case "$command" in
 start) start "$@" ;;
+start-site) start_site "$@" ;;
 kill) kill_site "$@" ;;
 stop) cluster east stop && cluster west stop ;;
 clean) cluster east clean && cluster west clean && rm -rf "$SITES" ;;
-*) fail "usage: $0 start [N] | kill SITE | stop | clean" ;;
+*) fail "usage: $0 start [N] | start-site SITE | kill SITE | stop | clean" ;;
 esac
