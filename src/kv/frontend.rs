@@ -288,7 +288,7 @@ impl KvFrontend {
         if request.route.operation == Operation::Delete {
             return value::write(call, &key, write).await;
         }
-        let content_type = headers::content_type(headers::single(&parts.headers, "content-type")?)?;
+        let content_type = headers::request_content_type(&parts.headers);
         let (value, _permit) = self.receive(call, request, body).await?;
         match request.route.operation {
             Operation::Update => value::parse_update((call.bucket, &key), &value, &mut write)?,

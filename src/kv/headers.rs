@@ -137,14 +137,19 @@ pub(super) fn content_type(text: Option<&str>) -> Result<Option<String>, KvError
     Ok(Some(text.to_owned()))
 }
 
+/// Returns the content type to store for a PUT. A header that cannot be stored selects the default
+/// type, because the write of an existing client must not fail for a header that only describes it.
+pub(super) fn request_content_type(headers: &HeaderMap) -> Option<String> {
+    single(headers, "content-type").and_then(content_type).unwrap_or_default()
+}
+
 /// The response formats that a client accepts for the values of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Accepted {
     /// Whether several values are sent as `multipart/mixed` instead of JSON.
     pub(super) multipart: bool,
-    /// The media ranges that the client likes at least as much as `application/json`, or `None` if
-    /// it does not ask for the JSON document.
-    alternatives: Option<Vec<String>>,
+    /// Whether a single value is sent as the JSON document instead of as raw bytes.
+    pub(super) document: bool,
 }
 
 impl Accepted {
@@ -156,7 +161,7 @@ impl Accepted {
         match parts.query.get("format") {
             None => Ok(Self::of_headers(&parts.headers)),
             Some("raw") => Ok(Self::default()),
-            Some("json") => Ok(Self { multipart: false, alternatives: Some(Vec::new()) }),
+            Some("json") => Ok(Self { multipart: false, document: true }),
             Some(other) => {
                 Err(KvError::invalid(format!("format must be raw or json, not '{other}'")))
             }
@@ -175,22 +180,9 @@ impl Accepted {
         };
         let json = weight("application/json");
         let multipart = weight("multipart/mixed").is_some_and(|it| it >= json.unwrap_or(0.0));
-        let alternatives = json.filter(|_| !multipart).map(|json| {
-            let liked = ranges().filter(|(_, weight)| *weight >= json);
-            let liked = liked.map(|(range, _)| range.to_ascii_lowercase());
-            liked.filter(|range| range != "application/json").collect()
-        });
-        Self { multipart, alternatives }
-    }
-
-    /// Returns whether a single value with this content type is sent as the JSON document.
-    pub(super) fn wants_document(&self, content_type: &str) -> bool {
-        let Some(alternatives) = &self.alternatives else { return false };
-        let content_type = parse_range(content_type).0.to_ascii_lowercase();
-        !alternatives.iter().any(|range| match range.strip_suffix('*') {
-            Some(prefix) => prefix == "*/" || content_type.starts_with(prefix),
-            None => *range == content_type,
-        })
+        // Libraries such as axios list JSON beside `*/*` by default, which states no preference.
+        let prefers_json = json.is_some_and(|json| json > weight("*/*").unwrap_or(0.0));
+        Self { multipart, document: prefers_json && !multipart }
     }
 }
 
@@ -207,7 +199,7 @@ mod tests {
     use http::{HeaderMap, HeaderValue, header};
     use proptest::prelude::*;
 
-    use super::{Accepted, content_type, format_tag, parse_tags};
+    use super::{Accepted, content_type, format_tag, parse_tags, request_content_type};
     use crate::catalog::{KvTag, KvTags};
 
     fn accepting(value: &str) -> Accepted {
@@ -216,21 +208,34 @@ mod tests {
     }
 
     #[test]
-    fn document_is_sent_only_if_json_is_preferred_to_the_value() {
-        for (accept, stored, is_document) in [
-            ("*/*", "text/plain", false),
-            ("application/json, text/plain, */*", "application/json", false),
-            ("application/json, text/*", "Text/CSV; charset=utf-8", false),
-            ("application/json;q=0", "text/plain", false),
-            ("multipart/mixed, application/json", "text/plain", false),
-            ("Application/JSON;q=1", "application/json", true),
-            ("application/json, */*;q=0.5", "text/plain", true),
-            ("application/json, text/plain", "image/png", true),
+    fn document_is_sent_only_if_json_is_preferred_to_the_wildcard() {
+        for (accept, is_document) in [
+            ("*/*", false),
+            ("application/json, text/plain, */*", false),
+            ("application/json;q=0", false),
+            ("multipart/mixed, application/json", false),
+            ("Application/JSON;q=1", true),
+            ("application/json, */*;q=0.5", true),
+            ("application/json, text/plain", true),
+            ("application/json, application/octet-stream", true),
         ] {
-            assert_eq!(accepting(accept).wants_document(stored), is_document, "{accept}");
+            assert_eq!(accepting(accept).document, is_document, "{accept}");
         }
         assert!(accepting("multipart/mixed, application/json").multipart);
         assert!(!accepting("multipart/mixed;q=0.1, application/json").multipart);
+    }
+
+    #[test]
+    fn content_type_that_cannot_be_stored_selects_the_default() {
+        let of = |values: &[&str]| {
+            let line = |it: &&str| (header::CONTENT_TYPE, HeaderValue::from_str(it).unwrap());
+            request_content_type(&values.iter().map(line).collect())
+        };
+
+        assert_eq!(of(&["text/plain"]).as_deref(), Some("text/plain"));
+        assert_eq!(of(&["x".repeat(300).as_str()]), None);
+        assert_eq!(of(&["text/plain; name=grüße"]), None);
+        assert_eq!(of(&["text/plain", "text/html"]), None);
     }
 
     #[test]
@@ -254,7 +259,7 @@ mod tests {
         #[test]
         fn arbitrary_text_does_not_panic(text in "[ -~]{0,60}", other: String) {
             drop(parse_tags("if-match", &other));
-            accepting(&text).wants_document(&other);
+            accepting(&text);
             if let Ok(Some(stored)) = content_type(Some(&other)) {
                 prop_assert!(HeaderValue::from_str(&stored).is_ok());
             }

@@ -103,7 +103,7 @@ fn render(state: &KvState, context: Option<&str>, accepted: &Accepted) -> KvResp
     let status = match state.items.as_slice() {
         [one] => match typed_response(one, context) {
             Some(reply) => return reply,
-            None if accepted.wants_document(content_type(one)) => StatusCode::OK,
+            None if accepted.document => StatusCode::OK,
             None => return raw_response(one),
         },
         several if accepted.multipart => return multipart(several),

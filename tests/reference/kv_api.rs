@@ -97,7 +97,7 @@ const fn describe(operation: Operation) -> (&'static str, &'static str, &'static
             "keys",
             "Read a key",
             "A single value is returned as raw bytes with its content type, or as JSON if `Accept` prefers \
-             `application/json` to that type. A counter or a set is always returned as JSON. \
+             `application/json` to the wildcard range. A counter or a set is always returned as JSON. \
              Several values are returned with status 300 as JSON, or as `multipart/mixed` if the \
              client accepts that type.",
         ),
