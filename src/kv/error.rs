@@ -92,12 +92,15 @@ pub(crate) struct KvError {
 }
 
 impl KvError {
-    /// Creates an error without an outcome, context or values.
+    /// Creates an error without a context or values. It has an outcome only if its kind implies one.
     pub(crate) fn new(kind: Kind, message: impl Into<Cow<'static, str>>) -> Self {
+        // These statuses reject a request before it changes anything.
+        let is_rejection =
+            matches!(kind.status().as_u16(), 400 | 401 | 403 | 405 | 408 | 413 | 501);
         Self {
             kind,
             message: message.into(),
-            outcome: None,
+            outcome: is_rejection.then_some(Outcome::None),
             context: None,
             readable: Box::default(),
             rate_limit: None,
