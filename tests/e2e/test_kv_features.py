@@ -2,6 +2,7 @@
 
 import base64
 import concurrent.futures
+import itertools
 import json
 import random
 import secrets
@@ -13,6 +14,7 @@ from botocore.exceptions import ClientError
 from cluster import until
 from iam_accounts import Account, allow, deny
 from kv import Kv
+from membership import admin
 from test_kv import code, command, keys
 
 MODES = ["siblings", "strong"]
@@ -94,7 +96,9 @@ def test_unknown_headers_are_rejected_and_the_level_header_is_honoured(cluster, 
     api, locks = apis[0], create_bucket(cluster, "strong")
     context = api.put(locks, "lock", b"mine").context
 
-    assert code(api.put(locks, "lock", b"theirs", headers={"x-quorate-contxt": context})) == (400, "invalid_request")
+    for header in ({"x-quorate-contxt": context}, {"x-quorate-ttl": "soon"}, {"if-match": "x"}):
+        rejected = api.put(locks, "lock", b"theirs", headers=header)
+        assert (*code(rejected), rejected.headers["x-quorate-outcome"]) == (400, "invalid_request", "none")
     assert code(api.get(locks, "lock", headers={"x-quorate-ttl": "5"})) == (400, "invalid_request")
     assert code(api.get(locks, "lock", headers={"x-quorate-level": "all"})) == (400, "invalid_level")
     assert api.get(locks, "lock").body == b"mine"
@@ -130,7 +134,15 @@ def test_content_type_is_stored_and_accept_is_negotiated(apis, store):
 
     assert (axios.json(), axios.headers["content-type"]) == ({"a": 1}, "application/json; charset=utf-8")
     assert document["siblings"][0]["content_type"] == "application/json; charset=utf-8"
-    assert code(apis[0].put(store, "k", b"", headers={"content-type": "x" * 300})) == (400, "invalid_request")
+    apis[0].put(store, "text", b"v", headers={"content-type": "text/plain"})
+    assert apis[1].get(store, "text", headers={"accept": "application/json, text/plain"}).json()["siblings"]
+
+
+def test_a_content_type_that_cannot_be_stored_does_not_fail_the_write(apis, store):
+    for key, content_type in {"long": "x" * 300, "latin": "text/plain; name=grüße"}.items():
+        assert apis[0].put(store, key, b"v", headers={"content-type": content_type}).status == 204
+        read = apis[1].get(store, key)
+        assert (read.body, read.headers["content-type"]) == (b"v", "application/octet-stream")
 
 
 def test_identical_siblings_are_merged(apis, bucket):
@@ -170,6 +182,26 @@ def test_values_count_toward_usage_and_quotas_and_explain_a_failed_deletion(clus
     refused = command(node, "delete", store, "--all", check=False)
     assert refused.returncode == 1 and b"3 keys" in refused.stderr and keys(api.scan(store)) == ["a", "b", "c"]
     assert b"Deleted 3 keys" in command(node, "delete", store, "--all", "--force").stdout
+    s3.delete_bucket(Bucket=store)
+
+
+def test_the_quota_counts_a_sibling_that_a_conditional_write_leaves(cluster, apis):
+    node, api, bucket = cluster.nodes[0], apis[0], create_bucket(cluster, "siblings")
+    context = api.put(bucket, "k", b"a" * 1024, level="all").context
+    api.put(bucket, "k", b"b" * 1024, level="all")
+    until(lambda: "2 KiB in 1 key" in node.cli("bucket", "info", bucket).stdout, 30, lambda: "no usage is reported")
+    node.cli("bucket", "set", bucket, "--quota", "2KiB")
+    current = {"if-match": api.get(bucket, "k").headers["etag"]}
+
+    assert code(api.put(bucket, "k", bytes(2048), context, headers=current)) == (403, "quota_exceeded")
+    assert api.put(bucket, "k", bytes(2048), headers=current).status == 204
+
+
+def test_expired_keys_do_not_prevent_the_deletion_of_a_bucket(s3, apis, store):
+    expires = int(apis[0].put(store, "k", b"v", headers={"x-quorate-ttl": "1"}).headers["x-quorate-expires"])
+    # Reading the key would delete it. The margin covers a node's error in measuring the clocks of its peers.
+    until(lambda: time.time() * 1000 > expires + 500, 30, lambda: "the expiry time is too late")
+
     s3.delete_bucket(Bucket=store)
 
 
@@ -279,6 +311,40 @@ def test_ranges_in_both_directions_match_a_model(apis, store):
 
         assert [it.get("key", it.get("prefix")) for it in entries] == sorted(chosen, reverse=reverse), query
         assert all(base64.b64decode(it["values"][0]["value"]) == it["key"].encode() for it in entries if "key" in it)
+
+
+@pytest.mark.lengthy
+def test_scans_in_both_directions_cross_the_ranges_of_split_shards(new_cluster):
+    cluster = new_cluster(3, more_config='[index]\nsplit_size = "32KiB"\n')
+    apis = [Kv(node, timeout=90) for node in cluster.nodes]
+    buckets = [create_bucket(cluster, mode) for mode in MODES]
+    names = [f"{folder}/{number:03}" for folder in "abcdefgh" for number in range(60)]
+    # The last range of a shard then has only tombstones, so a scan in reverse must pass through it.
+    kept = [name for name in names if name < "f" and not name.endswith("7")]
+    for bucket in buckets:
+        for start in range(0, len(names), 60):
+            fill(apis[0], bucket, [put(name, name.encode() * 800) for name in names[start : start + 60]])
+
+    def ranges():
+        return [admin(cluster.nodes[0], f"buckets/{bucket}")[1]["redundancy"]["ranges"] for bucket in buckets]
+
+    # A bucket has 16 shards.
+    until(lambda: min(ranges()) >= 3 * 16, 180, lambda: f"the buckets have {ranges()} ranges")
+    queries = [
+        ({"limit": 1000}, kept),
+        ({"limit": 7}, kept),
+        ({"limit": 40, "values": "true"}, kept),
+        ({"limit": 9, "prefix": "c/"}, [name for name in kept if name.startswith("c/")]),
+        ({"limit": 25, "from": "a/031", "end": "d/02"}, [name for name in kept if "a/031" <= name < "d/02"]),
+        ({"limit": 1, "delimiter": "/"}, [f"{folder}/" for folder in "abcde"]),
+        ({"limit": 1000, "delimiter": "/"}, [f"{folder}/" for folder in "abcde"]),
+    ]
+    for bucket in buckets:
+        fill(apis[1], bucket, [{"op": "delete", "key": name} for name in names if name not in kept])
+        for case, ((query, expected), reverse) in enumerate(itertools.product(queries, (True, False))):
+            listed = pages(apis[case % 3], bucket, reverse=str(reverse).lower(), **query)
+            found = [entry.get("key", entry.get("prefix")) for page in listed for entry in page]
+            assert found == sorted(expected, reverse=reverse), (query, reverse)
 
 
 def test_a_scan_with_values_does_not_read_each_key_again(cluster, apis, store):
