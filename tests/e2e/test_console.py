@@ -3,6 +3,7 @@
 E2E_CONSOLE_KEYS and E2E_CONSOLE_MIB say how large the large bucket and the large upload are; with E2E_HEAVY=1 they are
 1,000,000 keys and 1 GiB. E2E_CONSOLE_PICTURES names a folder for pictures of all pages."""
 
+import contextlib
 import hashlib
 import http.client
 import json
@@ -23,8 +24,10 @@ from playwright.sync_api import expect, sync_playwright
 from browser import AFAR, AXE, Line, Tab, launch
 from cluster import free_port, until
 from content import MIB, Stream, data
-from membership import replica_names, wait_until_down
+from membership import admin, replica_names, wait_until_down
 from refusals import refused
+from replicas import add_target, new_bucket, replicate, rule
+from site_pair import SitePair
 
 IS_HEAVY = os.environ.get("E2E_HEAVY") == "1"
 KEYS = int(os.environ.get("E2E_CONSOLE_KEYS", 1_000_000 if IS_HEAVY else 5_000))
@@ -572,27 +575,59 @@ def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, 
         node.s3(rotated).list_buckets()
 
 
-def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
+# These routes report an error until the bucket has an import, a verification, a target of its name, or a site.
+FEATURE_ROUTES = {
+    "/v1/buckets/{name}/import",
+    "/v1/buckets/{name}/replication/verify",
+    "/v1/targets/{name}",
+    "/v1/buckets/{name}/placement",
+    "/v1/conflicts",
+}
+
+
+def rejected_admin_reads(cluster, bucket):
+    """Checks every GET route against the OpenAPI document, and returns the routes that report an error."""
     document = json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text())
-    validate(document)
     for schema in document["components"]["schemas"].values():
         if "properties" in schema:
             schema["additionalProperties"] = False
-    s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
     reads = {path: item["get"] for path, item in document["paths"].items() if "get" in item and path.startswith("/v1")}
 
     # test_identity_commands.py checks the routes of an account, because they need identities.
     reads = {path: operation for path, operation in reads.items() if "{account}" not in path}
+    rejected = set()
     for path, operation in reads.items():
         query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
         query = "?state=degraded" if path == "/v1/objects" else query
         answer = ask(cluster.nodes[0], path.format(name=bucket, id=cluster.key[0]) + query, cluster.token)
 
-        # Nothing is staged, so there is no plan.
-        assert answer.status == 200 or path == "/v1/layout/plan", path
+        assert answer.status < 500, (path, answer.data)
+        if answer.status != 200:
+            rejected.add(path)
         told = operation["responses"].get(str(answer.status), document["components"]["responses"]["Refusal"])
         schema = {**told["content"]["application/json"]["schema"], "components": document["components"]}
         OAS31Validator(schema).validate(json.loads(answer.data))
+    return rejected
+
+
+def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
+    validate(json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text()))
+    s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
+
+    assert rejected_admin_reads(cluster, bucket) == FEATURE_ROUTES
+
+
+def test_the_admin_api_describes_imports_replication_and_sites_as_its_document_says(new_cluster):
+    cluster = new_cluster(1)
+    node, s3 = cluster.nodes[0], cluster.nodes[0].s3()
+    source, imported = new_bucket(s3), new_bucket(s3)
+    s3.put_object(Bucket=source, Key="k", Body=b"v")
+    add_target(node, node.endpoint, source, cluster.key)
+    replicate(s3, source, rule(add_target(node, node.endpoint, new_bucket(s3), cluster.key)))
+    assert admin(node, f"buckets/{source}/replication/verify", b"{}")[0] == 200
+    node.cli("bucket", "import", imported, "--from", source)
+    with contextlib.closing(SitePair(cluster, new_cluster(1))):
+        assert rejected_admin_reads(cluster, source) & rejected_admin_reads(cluster, imported) == set()
 
 
 def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab, new_cluster, tmp_path):
