@@ -105,6 +105,11 @@ mod tests {
         assert_eq!(entry_names(keys.into_iter()), expected);
     }
 
+    #[test]
+    fn renamed_directory_does_not_take_the_name_of_a_file() {
+        assert_eq!(entry_names(["a/", "A/", "a (2)"].into_iter()), ["a/", "A (3)/", "a (2)"]);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
