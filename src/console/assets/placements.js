@@ -13,7 +13,7 @@ import { actions, badge, card, note, table } from './widgets.js';
  * @typedef {{ bucket: string, home: string, term: number, mode: string, stale_reads: boolean, frozen: { to: string } | null,
  *   copies: Copy[] }} Placement
  * @typedef {{ site: string, bucket: string, key: string, kind: string, written_unix_ms: number, size: number }} Conflict
- * @typedef {(label: string, action: () => Promise<unknown>) => Element} ActionButton
+ * @typedef {(label: string, action: () => Promise<unknown>, more?: object) => Element} ActionButton
  * @typedef {Record<string, any>} Values The contents of a form.
  */
 
@@ -106,7 +106,8 @@ const perCopy = ({ copies }, describe) => (copies.length ? copies.map((copy) => 
  * @param {ActionButton} does
  */
 export function placementsCard(placements, sites, does) {
-  /** @type {{ title: string, kind?: string, cell: (placement: Placement) => unknown }[]} */
+  const quiet = { class: 'quiet' };
+  /** @type {{ title?: string, kind?: string, cell: (placement: Placement) => unknown }[]} */
   const columns = [
     { title: 'Bucket', kind: 'name', cell: (it) => it.bucket },
     { title: 'Home', cell: (it) => [it.home, ' ', it.frozen && badge(`switching to ${it.frozen.to}`, 'warn')] },
@@ -114,8 +115,8 @@ export function placementsCard(placements, sites, does) {
     { title: 'Copies', kind: 'prose', cell: (it) => (it.copies.length ? it.copies.map(describeCopy) : NONE) },
     { title: 'Pending', kind: 'number', cell: (it) => perCopy(it, (copy) => count(copy.pending == null ? null : copy.pending + (copy.pending_to_home ?? 0))) },
     { title: 'Lag', kind: 'number', cell: (it) => perCopy(it, (copy) => span(copy.lag_ms == null ? null : copy.lag_ms / 1000)) },
-    { title: 'Actions', cell: (it) => actions(does('Copies', () => configure(it)), does('Change home', () => changeHome(it, sites)),
-      it.copies.some((copy) => copy.state === 'ready') && does('Compare', () => verify(it))) },
+    { kind: 'offers', cell: (it) => actions(does('Copies', () => configure(it), quiet), does('Change home', () => changeHome(it, sites), quiet),
+      it.copies.some((copy) => copy.state === 'ready') && does('Compare', () => verify(it), quiet)) },
   ];
   return placements.length > 0 && card('Buckets', { line: 'quorate site buckets' }, table('Buckets', columns, placements));
 }

@@ -79,10 +79,10 @@ async function status(bucket, reload) {
   if (!states.length) return null;
   return card('Replication status', /** @type {any} */ ({ line: sh`quorate replication status ${bucket.name}` }), table('Destinations', [
     { title: 'Target', kind: 'name', cell: (/** @type {State} */ it) => it.target },
+    { title: 'State', cell: stateBadge },
     { title: 'Mode', cell: (/** @type {State} */ it) => it.mode ?? NONE },
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
-    { title: 'State', cell: stateBadge },
   ], states), states.map((it) => it.last_error && note(`${it.target} failed and will be retried: ${it.last_error}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }

@@ -18,7 +18,7 @@ import { actions, badge, button, card, empty, heading, note, table } from './wid
  */
 /**
  * @template Row
- * @typedef {{ title: string, kind?: string, cell: (row: Row) => unknown }[]} Columns
+ * @typedef {{ title?: string, kind?: string, cell: (row: Row) => unknown }[]} Columns
  */
 
 /** The age in seconds up to which a registry counts as in sync, because nodes compare at intervals. */
@@ -93,7 +93,7 @@ const sitesCard = ({ sites, term, handover_from: former }, does) => card('Sites'
   { title: 'Home of', kind: 'number', cell: (it) => count(it.home_buckets) },
   { title: 'Copies', kind: 'number', cell: (it) => count(it.copy_buckets) },
   { title: 'Endpoints', kind: 'prose', cell: (it) => it.endpoints.join(', ') },
-  { title: 'Actions', cell: (it) => !it.principal && actions(does('Promote', () => promote(it)), does('Remove', () => remove(it))) },
+  { kind: 'offers', cell: (it) => !it.principal && actions(does('Promote', () => promote(it), { class: 'quiet' }), does('Remove', () => remove(it), { class: 'quiet' })) },
 ]), sites), former && h('p.notice.warn', null, `Settings are frozen until the principal has copied the registry of ${former}.`),
 note(`The principal decides bucket names, identities and settings. Its term is ${term}.`));
 
