@@ -44,6 +44,8 @@ impl ReplicationStatus {
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryState {
     pub(super) outbox: Option<Box<Outbox>>,
+    /// The bucket epoch in which the object record was last written.
+    pub(super) bucket_epoch: u64,
     /// Whether the version that was looked up is the current version.
     pub(super) is_current: bool,
     /// Whether bucket replication stored the version.
@@ -86,9 +88,13 @@ impl DeliveryState {
         }
         // Only exact destinations receive noncurrent versions from a backfill.
         let is_backfilled = subscription.covers_since.0 == 0 && self.is_current;
+        // A write that raced with the new subscription can be later than `since` without being
+        // queued, but it then has an earlier epoch.
+        let knew_subscription = self.bucket_epoch >= subscription.id.epoch();
         let was_queued = |rule: &ReplicationRule| {
+            let was_selected = knew_subscription && record.modified >= rule.since;
             rule.matches(record.key.as_str(), &record.settings.tags)
-                && (record.modified >= rule.since || (is_backfilled && rule.backfills()))
+                && (was_selected || (is_backfilled && rule.backfills()))
         };
         let rules = subscription.replication_rules();
         rules.iter().any(was_queued).then_some(ReplicationStatus::Completed)

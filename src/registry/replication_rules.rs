@@ -8,21 +8,27 @@ use crate::env::UnixMillis;
 use super::settings::{
     BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,
 };
-use super::{BucketRecord, Registry, RegistryError};
+use super::{BucketRecord, Registry, RegistryError, Versioning};
 
 impl Registry {
     /// Replaces the replication rules of a bucket with `rules`, which are grouped by target name.
     /// The backfill of a target starts again if its rules now select more objects.
     ///
     /// # Errors
-    /// Returns the errors of [`Registry::change_settings_fenced`].
+    /// Returns [`RegistryError::Refused`] if there are rules and versioning is suspended, and the
+    /// errors of [`Registry::change_settings_fenced`].
     pub async fn set_replication(
         &self,
         bucket: &BucketRecord,
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let clock = &self.coordinator.site().clock;
-        self.change_settings_fenced(bucket, |settings| {
+        self.change_settings_given_versioning(bucket, |settings, versioning| {
+            if versioning == Versioning::Suspended && !rules.is_empty() {
+                let reason = "Replication cannot be configured while versioning is suspended. \
+                              Enable versioning first.";
+                return Err(RegistryError::Refused { reason: reason.to_owned() });
+            }
             replace_rules(settings, rules, clock.wall());
             Ok(())
         })

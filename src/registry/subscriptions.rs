@@ -7,7 +7,7 @@ use crate::membership::facts::OUTBOX_REVISION;
 use crate::replication::{Level, Outcome};
 
 use super::error::RegistryError;
-use super::records::BucketRecord;
+use super::records::{BucketRecord, Versioning};
 use super::rows::BucketRow;
 use super::service::Registry;
 use super::settings::{BucketSettings, Subscriptions};
@@ -47,11 +47,21 @@ impl Registry {
         bucket: &BucketRecord,
         edit: impl Fn(&mut BucketSettings) -> Result<(), RegistryError> + Send + Sync,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.change_settings_given_versioning(bucket, |settings, _| edit(settings)).await
+    }
+
+    /// Works like [`Registry::change_settings_fenced`]. `edit` also receives the versioning state of
+    /// the row that it changes, which can be newer than `bucket`.
+    pub(super) async fn change_settings_given_versioning(
+        &self,
+        bucket: &BucketRecord,
+        edit: impl Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Send + Sync,
+    ) -> Result<Arc<BucketRecord>, RegistryError> {
         self.require_outbox_support("notifications, replication, imports and sites")?;
         let context = self.coordinator.site();
         let change = |row: BucketRow| {
             let mut settings = BucketSettings::clone(&row.settings);
-            edit(&mut settings)?;
+            edit(&mut settings, row.versioning)?;
             if let Some(site) = self.site_name() {
                 settings.apply_placement(&site);
             }

@@ -97,6 +97,10 @@ def test_a_configuration_is_returned_as_it_was_written(pair):
     it.s3.delete_bucket_replication(Bucket=it.bucket)
     with refused("ReplicationConfigurationNotFoundError"):
         it.s3.get_bucket_replication(Bucket=it.bucket)
+    it.s3.put_bucket_versioning(Bucket=it.bucket, VersioningConfiguration={"Status": "Suspended"})
+    with refused("InvalidRequest"):
+        replicate(it.s3, it.bucket, rule(it.arn))
+    it.s3.delete_bucket_replication(Bucket=it.bucket)
 
 
 def test_a_rule_needs_an_allowed_target_and_permission_to_read_all_its_objects(source, destination):
@@ -117,6 +121,21 @@ def test_a_rule_needs_an_allowed_target_and_permission_to_read_all_its_objects(s
         with refused("AccessDenied"):
             replicate(user, bucket, rule(arn, Filter={"Prefix": prefix}))
     replicate(user, bucket, rule(arn, Filter={"Prefix": "open/b/"}))
+
+
+def test_an_https_destination_receives_nothing_until_its_certificate_is_trusted(source, destination):
+    node, remote = source.nodes[0], destination.nodes[0]
+    s3, remote_s3 = node.s3(), remote.s3()
+    bucket, copy = new_bucket(s3), new_bucket(remote_s3)
+    replicate(s3, bucket, rule(add_target(node, f"https://127.0.0.1:{remote.tls_port}", copy, destination.key)))
+    s3.put_object(Bucket=bucket, Key="k", Body=b"data")
+
+    await_state(node, bucket, lambda found: "certificate" in str(found["last_error"]))
+    assert (status_of(s3, bucket, "k"), stored(remote_s3, copy)) == ("PENDING", {})
+    node.cli("target", "set", copy, "--ca-file", str(remote.certificate))
+
+    catch_up(node, bucket)
+    assert stored(remote_s3, copy) == {"k": b"data"}
 
 
 def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):

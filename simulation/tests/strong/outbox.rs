@@ -1,5 +1,6 @@
 //! Tests for the rules of the outbox. Each test detects at least one planted bug.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,10 +10,12 @@ use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use quorate::catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
-    ObjectSettings, OverflowPolicy, WriteCondition,
+    ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
-use quorate::registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};
-use quorate::registry::{BucketRecord, Versioning};
+use quorate::registry::settings::{
+    EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
+};
+use quorate::registry::{BucketRecord, RegistryError, Versioning};
 use quorate::replication::Level;
 use quorate::store::Family;
 use quorate_simulation::coverage::ArmedCrash;
@@ -46,11 +49,17 @@ impl Delivery for Target {
 }
 
 impl Target {
+    /// Returns a new target that receives the deliveries of all nodes.
+    fn start(harness: &TestCluster) -> Arc<Self> {
+        let target = Arc::new(Self::default());
+        (1..=3).for_each(|number| harness.node(number).start_dispatcher(target.clone()));
+        target
+    }
+
     /// Subscribes a new target to the bucket. The harness keeps its outdated bucket record, as a
     /// gateway would that missed the change.
     async fn subscribe(harness: &TestCluster) -> Arc<Self> {
-        let target = Arc::new(Self::default());
-        (1..=3).for_each(|number| harness.node(number).start_dispatcher(target.clone()));
+        let target = Self::start(harness);
         let rule = NotificationRule { events: vec!["s3:*".to_owned()], ..<_>::default() };
         set_rules(harness, vec![("t".to_owned(), SubscriptionRules::Notification(vec![rule]))])
             .await;
@@ -73,6 +82,20 @@ async fn set_rules(harness: &TestCluster, rules: Vec<(String, SubscriptionRules)
         Ok(())
     });
     change.await.unwrap();
+}
+
+/// Replicates all objects and deletions to the target, starting from the harness's bucket record.
+async fn replicate(harness: &TestCluster) -> Result<Arc<BucketRecord>, RegistryError> {
+    let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
+    let (node, rules) = (harness.node(1), BTreeMap::from([("t".to_owned(), vec![rule])]));
+    Box::pin(node.directory.set_replication(&harness.bucket, &rules)).await
+}
+
+async fn replication_status(harness: &TestCluster, name: &str) -> Option<ReplicationStatus> {
+    let (node, bucket, key) = (harness.node(1), current_bucket(harness), key(name));
+    let found = Box::pin(node.catalog.head_with_delivery(&bucket, &key, None)).await;
+    let (record, _, delivery) = found.ok()?;
+    delivery.status(&bucket, &record)
 }
 
 fn current_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
@@ -263,5 +286,67 @@ fn rejected_keys_delay_no_other_key_until_the_backlog_is_full() {
             |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
         assert!(!(1..=3).any(is_indexed));
         assert_eq!(target.kinds(), [EventKind::Put]);
+    });
+}
+
+#[test]
+fn write_that_races_with_a_replication_rule_is_not_completed_without_a_delivery() {
+    with_cluster(87, Level::Strong, |harness| async move {
+        let target = Target::start(&harness);
+        target.set_down(true);
+        let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
+        let write = async |number: u32| {
+            time.sleep(step * number).await;
+            let name = number.to_string();
+            drop(Box::pin(harness.put(2, &name, "a", WriteCondition::Always)).await);
+        };
+        let configure = async {
+            time.sleep(step * 30).await;
+            replicate(&harness).await.unwrap();
+        };
+        join(join_all((0..100).map(write)), configure).await;
+        harness.sleep(5).await;
+        put(&harness, 1, "later", 1).await;
+
+        for name in (0..100).map(|number| number.to_string()) {
+            let status = replication_status(&harness, &name).await;
+            assert_ne!(status, Some(ReplicationStatus::Completed), "{name}");
+        }
+        target.set_down(false);
+        harness.sleep(30).await;
+        assert_eq!(replication_status(&harness, "later").await, Some(ReplicationStatus::Completed));
+    });
+}
+
+#[test]
+fn replication_is_refused_if_versioning_was_suspended_in_the_meantime() {
+    with_cluster(88, Level::Strong, |harness| async move {
+        let node = harness.node(1);
+        for versioning in [Versioning::Enabled, Versioning::Suspended] {
+            Box::pin(node.directory.set_versioning(&harness.bucket, versioning)).await.unwrap();
+        }
+        harness.sleep(5).await;
+
+        assert!(matches!(replicate(&harness).await, Err(RegistryError::Refused { .. })));
+        assert!(current_bucket(&harness).settings.subscriptions.is_empty());
+    });
+}
+
+#[test]
+fn backfill_does_not_supersede_a_pending_deletion() {
+    with_cluster(89, Level::Strong, |harness| async move {
+        let target = Target::start(&harness);
+        target.set_down(true);
+        let bucket = replicate(&harness).await.unwrap();
+        let subscription =
+            bucket.settings.subscriptions.find(Purpose::Replication, "t").unwrap().id;
+        put(&harness, 1, "k", 1).await;
+        delete(&harness, "k").await;
+        let (node, key) = (harness.node(1), key("k"));
+        Box::pin(node.catalog.queue_existing(&bucket, &key, subscription, &[None])).await.unwrap();
+        target.set_down(false);
+        harness.sleep(30).await;
+
+        assert_eq!(target.kinds().last(), Some(&EventKind::Delete));
     });
 }

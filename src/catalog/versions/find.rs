@@ -132,6 +132,7 @@ impl Catalog {
             let id = bucket.is_versioned().then_some(id);
             let delivery = DeliveryState {
                 outbox: current.outbox,
+                bucket_epoch: current.bucket_epoch,
                 is_current,
                 is_replica: object.is_replica(),
             };

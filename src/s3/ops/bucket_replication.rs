@@ -11,7 +11,7 @@ use http::StatusCode;
 use crate::registry::settings::{
     Purpose, ReplicationRule, ReplicationRuleForm, StorageClass, Tags,
 };
-use crate::registry::{BucketRecord, TargetKind, Versioning};
+use crate::registry::{BucketRecord, TargetKind};
 use crate::s3::access::permission::Action;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
@@ -115,11 +115,6 @@ impl PutBucketReplication {
             by_target.entry(target_of(&call, bucket, &rule)?).or_default().push(rule);
         }
         by_target.values().try_for_each(|rules| check_priorities(rules))?;
-        if bucket.versioning == Versioning::Suspended {
-            let message = "Replication cannot be configured while versioning is suspended. Enable \
-                           versioning first.";
-            return Err(S3Error::with(Code::InvalidRequest, message));
-        }
         call.registry().set_replication(bucket, &by_target).await?;
         Ok(reply::empty(StatusCode::OK))
     }
