@@ -1,5 +1,8 @@
 //! The body of an object that is being copied from the origin, and its verification.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +12,13 @@ use http_body_util::BodyExt as _;
 use crate::catalog::{BodyError, BodyMd5, BodySource, ChecksumHasher, OriginObject, VerifiedBody};
 use crate::client::outbound::OutboundBody;
 use crate::codec::Md5;
+use crate::env::Clock;
+
+/// The rate that the origin must sustain, in bytes per second. Without it, an origin that trickles
+/// bytes would hold a copy, and the scan's batch, for an unlimited time.
+const RATE_MIN: u64 = 4 << 10;
+/// The time by which the origin may fall behind `RATE_MIN`.
+const SLACK_MAX: Duration = Duration::from_secs(60);
 
 /// The relation between an object's ETag and its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +32,9 @@ pub(super) enum EtagKind {
 /// A body that ends after each part, and checks the whole object when its last part is verified.
 pub(super) struct OriginBody {
     body: OutboundBody,
+    clock: Arc<dyn Clock>,
+    /// The time by which the origin may still fall behind `RATE_MIN`.
+    slack: Duration,
     /// Received bytes that have not been returned yet.
     buffered: Bytes,
     /// The sizes of the current and the later parts, last part first.
@@ -40,13 +53,20 @@ fn mismatch(problem: String) -> BodyError {
 }
 
 impl OriginBody {
-    pub(super) fn new(body: OutboundBody, object: &OriginObject, etag: EtagKind) -> Self {
+    pub(super) fn new(
+        body: OutboundBody,
+        object: &OriginObject,
+        etag: EtagKind,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let mut parts =
             if object.parts.is_empty() { vec![object.size] } else { object.parts.clone() };
         parts.reverse();
         let checksums = object.checksums.iter();
         Self {
             body,
+            clock,
+            slack: SLACK_MAX,
             buffered: Bytes::new(),
             part_count: parts.len(),
             parts,
@@ -58,6 +78,18 @@ impl OriginBody {
                 .map(|it| (ChecksumHasher::new(it.algorithm), it.value.clone()))
                 .collect(),
         }
+    }
+
+    /// Receives the next bytes. It needs no timer, because the client ends a stalled transfer.
+    async fn receive(&mut self) -> Result<Bytes, String> {
+        let started = self.clock.monotonic();
+        let frame = self.body.frame().await.ok_or("the response is too short")?;
+        let data = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+        let earned = Duration::from_micros(data.len() as u64 * 1_000_000 / RATE_MIN);
+        let slack = (self.slack + earned).checked_sub(self.clock.monotonic().since(started));
+        let too_slow = || format!("the origin sends less than {RATE_MIN} bytes per second");
+        self.slack = slack.ok_or_else(too_slow)?.min(SLACK_MAX);
+        Ok(data)
     }
 
     fn verify_object(&mut self, last_md5: [u8; 16]) -> Result<(), BodyError> {
@@ -95,10 +127,7 @@ impl BodySource for OriginBody {
             return Ok(None);
         }
         while self.buffered.is_empty() {
-            let frame = self.body.frame().await.ok_or("the response is too short".to_owned());
-            let frame = frame.and_then(|frame| frame.map_err(|error| error.to_string()));
-            let frame = frame.map_err(|reason| BodyError::Broken { reason })?;
-            self.buffered = frame.into_data().unwrap_or_default();
+            self.buffered = self.receive().await.map_err(|reason| BodyError::Broken { reason })?;
         }
         let length = self.buffered.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
         let piece = self.buffered.split_to(length);
@@ -123,16 +152,66 @@ impl BodySource for OriginBody {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::BoxFuture;
+    use futures_util::{FutureExt as _, StreamExt as _, stream};
 
     use super::*;
     use crate::catalog::{Checksum, ChecksumAlgorithm, ChecksumKind};
-    use crate::client::outbound::full_body;
-    use crate::env::UnixMillis;
+    use crate::client::outbound::{full_body, stream_body};
+    use crate::env::{Monotonic, UnixMillis};
+
+    /// A clock that shows the number of seconds that the test has stored.
+    #[derive(Default)]
+    struct ManualClock(AtomicU64);
+
+    impl Clock for ManualClock {
+        fn monotonic(&self) -> Monotonic {
+            Monotonic(Duration::from_secs(self.0.load(Ordering::Relaxed)))
+        }
+
+        fn wall(&self) -> UnixMillis {
+            UnixMillis(0)
+        }
+
+        fn sleep_until(&self, _deadline: Monotonic) -> BoxFuture<'static, ()> {
+            std::future::pending().boxed()
+        }
+    }
+
+    /// Returns the second at which a copy fails if one piece of each size arrives per second.
+    fn time_of_failure(sizes: Vec<usize>) -> Option<u64> {
+        let size = sizes.iter().sum::<usize>() as u64;
+        let clock = Arc::new(ManualClock::default());
+        let advanced = Arc::clone(&clock);
+        let pieces = stream::iter(sizes).map(move |size| {
+            advanced.0.fetch_add(1, Ordering::Relaxed);
+            Ok::<_, std::io::Error>(Bytes::from(vec![0; size]))
+        });
+        let object = OriginObject::listed(size, "etag".to_owned(), UnixMillis(0));
+        let shared = Arc::<ManualClock>::clone(&clock);
+        let mut body = OriginBody::new(stream_body(pieces), &object, EtagKind::Opaque, shared);
+        loop {
+            match body.next().now_or_never().unwrap() {
+                Ok(Some(_)) => {}
+                Ok(None) => return None,
+                Err(_) => return Some(clock.0.load(Ordering::Relaxed)),
+            }
+        }
+    }
+
+    #[test]
+    fn a_trickle_fails_even_after_a_fast_start() {
+        assert_eq!(time_of_failure(vec![4096; 300]), None);
+        assert_eq!(time_of_failure(vec![1; 300]), Some(61));
+        assert_eq!(time_of_failure([vec![4 << 20], vec![1; 300]].concat()), Some(62));
+    }
 
     /// Returns the parts of `data`, or `None` if it does not match `object`.
     fn read(data: &'static str, object: &OriginObject, etag: EtagKind) -> Option<Vec<Vec<u8>>> {
-        let mut body = OriginBody::new(full_body(data), object, etag);
+        let clock = Arc::new(ManualClock::default());
+        let mut body = OriginBody::new(full_body(data), object, etag, clock);
         let read_part = |_| {
             let mut part = Vec::new();
             while let Some(piece) = body.next().now_or_never()?.ok()? {

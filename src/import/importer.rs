@@ -185,7 +185,8 @@ impl Importer {
     }
 
     async fn copy_now(&self, bucket: &BucketRecord, key: &Key) -> CopyResult {
-        let Some((object, mut body)) = self.origin_of(bucket)?.download(key).await? else {
+        let (origin, clock) = (self.origin_of(bucket)?, Arc::clone(self.clock()));
+        let Some((object, mut body)) = origin.download(key, clock).await? else {
             return Ok(CopyOutcome::Absent);
         };
         let size = object.size;

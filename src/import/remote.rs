@@ -2,6 +2,7 @@
 //! against the limits that apply to clients.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
@@ -15,6 +16,7 @@ use crate::catalog::{
 };
 use crate::client::outbound::OutboundBody;
 use crate::client::s3::{ListQuery, ObjectPage, RemoteError, RemoteHead, S3Client, S3Request};
+use crate::env::Clock;
 use crate::registry::settings::Tags;
 use crate::types::{BucketId, Key};
 
@@ -193,6 +195,7 @@ impl RemoteOrigin {
     pub(super) async fn download(
         &self,
         key: &Key,
+        clock: Arc<dyn Clock>,
     ) -> Result<Option<(OriginObject, OriginBody)>, ImportError> {
         let Some((mut head, mut body)) = self.get(key, HeaderMap::new()).await? else {
             return Ok(None);
@@ -212,7 +215,7 @@ impl RemoteOrigin {
         if head.header("x-amz-tagging-count").is_some_and(|count| count != "0") {
             object.tags = self.tags(key).await?;
         }
-        let body = OriginBody::new(body, &object, etag_kind(&head, &object));
+        let body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
         Ok(Some((object, body)))
     }
 

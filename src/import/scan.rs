@@ -35,6 +35,8 @@ const PAGE_KEYS: usize = 500;
 /// The position and the counts advance only between batches.
 const BATCH_OBJECTS: usize = 128;
 const BATCH_BYTES: u64 = 1 << 30;
+/// Time at the bandwidth limit above which the listed size of an object is confirmed first.
+const UNCONFIRMED_COST_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval at which a scan stores its position.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after the origin or the bucket could not be listed.
@@ -248,7 +250,7 @@ impl Scan {
         let key = Key::new(key).map_err(|error| ImportError::Invalid(error.to_string()))?;
         if let Some(rate) = self.progress.options.bandwidth.filter(|rate| *rate > 0) {
             let clock = self.importer.clock();
-            let cost = Duration::from_micros(size.saturating_mul(1_000_000) / rate);
+            let cost = Box::pin(self.cost_of(bucket, (&key, size), rate)).await;
             let start = {
                 let mut paced_until = self.paced_until.lock();
                 *paced_until = paced_until.max(clock.monotonic()) + cost;
@@ -258,6 +260,23 @@ impl Scan {
         }
         let _permit = self.permits.acquire().await;
         self.importer.copy_object(bucket, &key, Some(size)).await
+    }
+
+    /// Returns the time that an object takes at `rate` bytes per second. The scan waits for that time
+    /// before the copy, so a wrong size in the listing could delay it indefinitely.
+    async fn cost_of(
+        &self,
+        bucket: &BucketRecord,
+        (key, listed_size): (&Key, u64),
+        rate: u64,
+    ) -> Duration {
+        let cost = |size: u64| Duration::from_micros(size.saturating_mul(1_000_000) / rate);
+        if cost(listed_size) <= UNCONFIRMED_COST_MAX {
+            return cost(listed_size);
+        }
+        let head = async { self.importer.origin_of(bucket)?.head(key).await };
+        // After an error, the listed size keeps the copy within the limit.
+        cost(head.await.map_or(listed_size, |object| object.map_or(0, |object| object.size)))
     }
 
     fn count(&mut self, key: &[u8], size: u64, result: Result<CopyOutcome, ImportError>) {

@@ -99,10 +99,13 @@ class Relay:
     - None forwards the request.
     - "reject" responds with 503 and does not forward the request.
     - "lose response" forwards the request and then responds with 503.
+
+    `rewrite` changes the body of each response to a GET.
     """
 
     def __init__(self, port: int) -> None:
         self.fault: Callable[[str, str], str | None] = lambda _method, _path: None
+        self.rewrite: Callable[[bytes], bytes] = lambda body: body
         self.forwarded: list[tuple[str, str]] = []
         relay = self
 
@@ -120,6 +123,10 @@ class Relay:
                     relay.forwarded.append((self.command, self.path))
                     if fault is None:
                         status, headers, answer = response.status, response.getheaders(), received
+                if self.command == "GET":
+                    answer = relay.rewrite(answer)
+                    headers = [it for it in headers if it[0].lower() != "content-length"]
+                    headers.append(("Content-Length", str(len(answer))))
                 self.send_response_only(status)
                 for name, value in headers:
                     if name.lower() not in ("transfer-encoding", "connection"):

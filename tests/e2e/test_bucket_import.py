@@ -18,6 +18,7 @@ from content import MIB, data
 from minio_clients import SDKS
 from programs import run, stored
 from refusals import refused
+from replicas import Relay
 from test_console import chromium, new_tab  # noqa: F401 (fixtures)
 
 MINIO = SDKS / "minio-server" / "bin" / "minio"
@@ -300,6 +301,19 @@ def test_an_unreachable_origin_is_never_a_missing_key(migration, origin):
         origin.nodes[0].start(wait="ready")
     until(lambda: m.command("status", m.name)["state"] == "finished", 60, lambda: "the import did not resume")
     assert m.listing() == ["copied", "waiting", "written"]
+
+
+def test_a_wrong_size_in_the_listing_does_not_stall_a_limited_scan(migration, origin, request):
+    m, relay = migration, Relay(origin.nodes[0].s3_port)
+    request.addfinalizer(relay.close)
+    relay.rewrite = lambda body: body.replace(b"<Size>1001</Size>", b"<Size>4000000000000</Size>")
+    m.fill("k")
+    m.node.cli("target", "set", m.name, "--url", relay.url)
+
+    m.start("--bandwidth", "100000")
+
+    assert m.command("wait", m.name, "--timeout", "80")["state"] == "finished"
+    assert stored(m.new, m.name) == {"k": b"k" + PADDING}
 
 
 def test_another_node_continues_the_scan_of_a_killed_node(cluster, migration):
