@@ -228,6 +228,19 @@ def test_untrusted_targets_wrong_keys_and_redirects_fail(cluster, node, bucket, 
     assert target(node, "test", "remote")["ok"]
 
 
+def test_events_wait_until_the_certificate_of_the_webhook_is_trusted(node, s3, new_hook, tmp_path):
+    ca, *server = certificates(tmp_path)
+    secure = new_hook(tls=tuple(server)).start()
+    bucket = subscribe(node, secure.url)
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x")
+
+    wait_for_target(node, bucket, lambda report: "certificate" in str(report["last_error"]))
+    assert not secure.headers
+    target(node, "set", bucket, "--ca-file", ca)
+
+    assert [it["key"] for it in secure.wait_for(1)] == ["k"]
+
+
 def test_a_hot_key_keeps_its_order_when_the_target_moves(cluster, node, s3, new_hook, hook):
     bucket, clients = subscribe(node, new_hook().url), [it.s3() for it in cluster.nodes]
     for size in range(1, 41):
