@@ -44,9 +44,13 @@ pub fn check(
     let (mut verdict, calls) = (Verdict::new("events"), calls(entries)?);
     let final_reads = final_reads_begin(entries).unwrap_or(u64::MAX);
     let mut distinct = 0;
+    let mut unclaimed: BTreeSet<&str> = events.iter().map(|event| &*event.key).collect();
     for (key, calls) in by_key(&calls, &["read", "write", "cas", "delete"]) {
-        if key.starts_with(prefix) {
-            let own = events.iter().filter(|event| event.key == key);
+        // The history names a key together with its bucket.
+        let object = key.split_once('/').map_or(key, |(_, object)| object);
+        if object.starts_with(prefix) {
+            unclaimed.remove(object);
+            let own = events.iter().filter(|event| event.key == object);
             let events: BTreeSet<_> = own.map(|it| (&*it.sequencer, it.etag.as_deref())).collect();
             distinct += events.len();
             let events: Vec<Option<&str>> = events.into_iter().map(|(_, etag)| etag).collect();
@@ -54,6 +58,9 @@ pub fn check(
             history.check_writes(&mut verdict);
             history.check_reads(final_reads, &mut verdict);
         }
+    }
+    for key in unclaimed {
+        verdict.violate(Violation::of(Some(key), "an event names a key that no client used", []));
     }
     verdict.figure("events", distinct);
     verdict.figure("duplicates", events.len().saturating_sub(distinct));
@@ -144,7 +151,7 @@ mod tests {
     fn violations(events: &[(u8, &str)]) -> Vec<String> {
         let mut entries: Vec<Entry> = Vec::new();
         for (number, outcome) in [(1, Kind::Ok), (2, Kind::Ok), (3, Kind::Fail)] {
-            let (f, key) = ("write".to_owned(), Some("s".to_owned()));
+            let (f, key) = ("write".to_owned(), Some("bucket/s".to_owned()));
             let operation = Operation { f, key, value: number.into(), ..Operation::default() };
             for kind in [Kind::Invoke, outcome] {
                 entries.push(operation.entry(entries.len() as u64, 0, kind, None));
@@ -158,6 +165,15 @@ mod tests {
         let events: Vec<Event> = events.iter().map(event).collect();
         let verdict = check(&entries, ("s", &events), &|number| number.to_string()).unwrap();
         verdict.violations.into_iter().map(|violation| violation.what).collect()
+    }
+
+    #[test]
+    fn event_of_an_unused_key_is_found() {
+        let event = Event { key: "s9".to_owned(), sequencer: "1".to_owned(), etag: None };
+
+        let verdict = check(&[], ("s", &[event]), &|number| number.to_string()).unwrap();
+
+        assert_eq!(verdict.violations[0].what, "an event names a key that no client used");
     }
 
     #[test]

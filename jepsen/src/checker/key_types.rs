@@ -127,6 +127,9 @@ pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
         }
     }
     verdict.figure("keys seen expired", expired);
+    if expired == 0 {
+        verdict.doubt("no key was seen expired");
+    }
     Ok(verdict)
 }
 
