@@ -129,6 +129,12 @@ impl Cluster {
         })
     }
 
+    /// Takes over the processes of another cluster, so that faults can reach them. They receive the
+    /// next node numbers and do not become members.
+    pub(crate) fn adopt(&mut self, mut other: Self) {
+        self.nodes.append(&mut other.nodes);
+    }
+
     /// Returns the node numbers of the last known members.
     #[must_use]
     pub fn members(&self) -> &[usize] {

@@ -29,6 +29,7 @@ pub mod report;
 pub mod run;
 pub mod run_directory;
 pub mod scenario;
+pub mod sites;
 pub mod split_sides;
 pub mod testbed;
 pub mod webhook;

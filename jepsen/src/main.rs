@@ -18,6 +18,7 @@ use quorate_jepsen::report::directory::ReportDirectory;
 use quorate_jepsen::run::{RunConfig, RunResult, run as run_one};
 use quorate_jepsen::run_directory::remove_abandoned;
 use quorate_jepsen::scenario::{Options, Verdict, kill_all, kill_one};
+use quorate_jepsen::sites::sites;
 use quorate_jepsen::split_sides::{ConflictPolicy, split_sides};
 use quorate_jepsen::testbed::sandbox;
 use quorate_jepsen::workload::Workload;
@@ -40,6 +41,9 @@ enum Scenario {
     /// Partition five nodes into groups of two and three, write on both sides, heal the network,
     /// and verify the data.
     SplitSides(SplitSidesArgs),
+    /// Write to active-active buckets at two sites while the sites are partitioned, nodes are
+    /// killed, a member joins and ranges split. Then verify that the sites converge.
+    Sites(CommonArgs),
     /// Run one workload under a mix of faults.
     Run(RunArgs),
     /// Run every combination of workloads and fault mixes, each on a new cluster.
@@ -59,7 +63,11 @@ impl Scenario {
     const fn needs_sandbox(&self) -> bool {
         matches!(
             self,
-            Self::SplitSides(_) | Self::Run(_) | Self::Matrix(_) | Self::NotLinearizable(_)
+            Self::SplitSides(_)
+                | Self::Sites(_)
+                | Self::Run(_)
+                | Self::Matrix(_)
+                | Self::NotLinearizable(_)
         )
     }
 }
@@ -184,7 +192,8 @@ struct NotLinearizableArgs {
 #[derive(clap::Args)]
 struct RunArgs {
     /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
-    /// multipart, siblings, kv-register, versions or packing.
+    /// multipart, siblings, kv-register, versions, packing, events, key-types or
+    /// strong-key-types.
     workload: Workload,
     /// Faults to inject: any of the letters scmdprxog, fault names joined with `+`, or none.
     mix: Mix,
@@ -270,6 +279,7 @@ async fn run(scenario: Scenario) -> anyhow::Result<ExitCode> {
         Scenario::KillOne(common) => ("kill-one", kill_one(&common.options()).await?),
         Scenario::KillAll(common) => ("kill-all", kill_all(&common.options()).await?),
         Scenario::Inspect(inspect) => return Ok(ExitCode::from(inspect.run())),
+        Scenario::Sites(common) => return Ok(print_run(&sites(&common.options()).await?)),
         Scenario::Run(args) => {
             let Some(config) = restrict_to_supported(args.config()?) else {
                 return Ok(ExitCode::from(EXIT_SKIPPED));

@@ -21,6 +21,7 @@ pub mod regular;
 pub mod search;
 pub mod set;
 pub mod siblings;
+pub mod sites;
 pub mod suite;
 pub mod versions;
 pub mod witness;

@@ -15,6 +15,7 @@ mod network;
 mod observations;
 mod packet;
 pub mod sandbox;
+mod site_pair;
 mod switch;
 
 use std::path::PathBuf;
@@ -83,8 +84,17 @@ impl Testbed {
     /// Returns an error if any step fails. The run directory is preserved if the nodes had already
     /// started.
     pub async fn build(config: &TestbedConfig, clock: Arc<OsClock>) -> anyhow::Result<Self> {
+        Self::build_clusters(config, 0, clock).await
+    }
+
+    /// Builds a testbed with a second cluster of `other_nodes` nodes, unless that number is 0.
+    async fn build_clusters(
+        config: &TestbedConfig,
+        other_nodes: usize,
+        clock: Arc<OsClock>,
+    ) -> anyhow::Result<Self> {
         let directory = RunDirectory::make()?;
-        let machines = config.nodes + config.spares;
+        let machines = config.nodes + config.spares + other_nodes;
         let network = Network::build(machines, config.seed, Arc::clone(&clock))?;
         let mut disks = Vec::new();
         let mut locations = Vec::new();
@@ -102,12 +112,19 @@ impl Testbed {
             }
             locations.push(location);
         }
-        let own = Arc::clone(&directory);
-        let machines =
-            Machines { places: locations, founders: config.nodes, tuning: config.tuning };
-        let mut cluster = Cluster::start_at(&config.binary, own, machines, Arc::clone(&clock))?;
         let probe = Client::nobody(Arc::clone(&clock), REQUEST_TIMEOUT)?;
-        let credentials = cluster.form(&probe).await.inspect_err(|_| directory.keep())?;
+        let form = async |places, founders| {
+            let machines = Machines { places, founders, tuning: config.tuning };
+            let (own, clock) = (Arc::clone(&directory), Arc::clone(&clock));
+            let mut cluster = Cluster::start_at(&config.binary, own, machines, clock)?;
+            let credentials = cluster.form(&probe).await.inspect_err(|_| directory.keep())?;
+            anyhow::Ok((cluster, credentials))
+        };
+        let others = locations.split_off(machines - other_nodes);
+        let (mut cluster, credentials) = form(locations, config.nodes).await?;
+        if other_nodes > 0 {
+            cluster.adopt(form(others, other_nodes).await?.0);
+        }
         let client = Client::new(credentials, Arc::clone(&clock), REQUEST_TIMEOUT)?;
         Ok(Self { cluster, disks, network, directory, probe, client, clock })
     }

@@ -12,6 +12,7 @@ mod packing;
 mod registers;
 mod sets;
 mod siblings;
+pub(crate) mod sites;
 mod uploads;
 mod versions;
 mod worker;

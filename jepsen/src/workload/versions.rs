@@ -10,9 +10,9 @@ use crate::history::Kind;
 
 /// There are more keys than clients, because each write of a key must first archive the current
 /// version.
-const KEYS: u64 = 16;
+pub(super) const KEYS: u64 = 16;
 
-fn key(number: u64) -> String {
+pub(super) fn key(number: u64) -> String {
     format!("o{number:02}")
 }
 
@@ -46,21 +46,24 @@ pub(super) async fn step(worker: &mut Worker, node: usize) {
     }
 }
 
-/// Lists the versions of each key, reads the key, and lists the versions again. If both listings
-/// are equal, the read must match them.
 pub(super) async fn read_all(worker: &mut Worker, node: usize) {
     for number in 0..KEYS {
         let key = key(number);
-        let at = Target { node, bucket: worker.bucket(), key: &key };
-        worker.list_versions(at).await;
-        worker.read_current(at).await;
-        worker.list_versions(at).await;
+        worker.audit_versions(Target { node, bucket: worker.bucket(), key: &key }).await;
     }
 }
 
 impl Worker {
+    /// Lists the versions of a key, reads the key, and lists the versions again. If both listings
+    /// are equal, the read must match them.
+    pub(super) async fn audit_versions(&mut self, at: Target<'_>) {
+        self.list_versions(at).await;
+        self.read_current(at).await;
+        self.list_versions(at).await;
+    }
+
     /// Stores an object and returns its version ID.
-    async fn put_version(&mut self, at: Target<'_>) -> Option<String> {
+    pub(super) async fn put_version(&mut self, at: Target<'_>) -> Option<String> {
         let number = self.ground().next_write();
         let written = BodySizes::Kept.of(number);
         let mut operation = self.operation("write", at);
@@ -78,7 +81,7 @@ impl Worker {
     }
 
     /// Creates a delete marker and returns its version ID.
-    async fn create_delete_marker(&mut self, at: Target<'_>) -> Option<String> {
+    pub(super) async fn create_delete_marker(&mut self, at: Target<'_>) -> Option<String> {
         let operation = self.operation("delete", at);
         self.invoke(&operation);
         let (s3, client) = (self.ground().locations[at.node - 1].s3, self.ground().client.clone());
@@ -91,7 +94,7 @@ impl Worker {
         }
     }
 
-    async fn delete_version(&mut self, at: Target<'_>, version: &str) {
+    pub(super) async fn delete_version(&mut self, at: Target<'_>, version: &str) {
         let mut operation = self.operation("delete-version", at);
         operation.version = Some(version.to_owned());
         self.invoke(&operation);

@@ -14,5 +14,6 @@ mod regular;
 mod script;
 mod set;
 mod siblings;
+mod sites;
 mod suite;
 mod versions;
