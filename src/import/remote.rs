@@ -37,8 +37,6 @@ const STORED_HEADERS: [&str; 7] = [
 const HEADER_BYTES_MAX: usize = 16 << 10;
 /// Maximum length of an ETag, in bytes.
 const ETAG_BYTES_MAX: usize = 128;
-/// Maximum number of tags. Some stores allow more than the ten of S3.
-const TAGS_MAX: usize = 50;
 /// Maximum number of parts of an object.
 const PARTS_MAX: usize = 10_000;
 /// Number of part sizes that are requested concurrently.
@@ -188,7 +186,7 @@ impl RemoteOrigin {
         };
         let invalid =
             |error| ImportError::Invalid(format!("the object has an invalid tag: {error}"));
-        Tags::new(pairs, TAGS_MAX).map_err(invalid)
+        Tags::new(pairs, Tags::STORED_MAX).map_err(invalid)
     }
 
     /// Starts the download of a whole object, or returns `None` if the key does not exist.

@@ -29,9 +29,6 @@ const OBJECT_BYTES_MAX: u64 = 10_000 * (5 << 30);
 /// The maximum number of parts of an object.
 const PARTS_MAX: usize = 10_000;
 
-/// The maximum number of tags of an object.
-const TAGS_MAX: usize = 10;
-
 /// The maximum total size of the stored headers, in bytes.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
@@ -158,7 +155,7 @@ fn check_bucket(object: &SourceObject, bucket: &BucketRecord) -> Result<(), Repl
     require(&[(!is_blocked, "the destination bucket blocks customer-provided keys (SSE-C)")])
 }
 
-/// Checks that a PUT or a multipart upload could have created `object`.
+/// Checks that a PUT, a multipart upload or an import could have created `object`.
 fn validate(object: &SourceObject) -> Result<(), ReplicaError> {
     let header_bytes = object.headers.iter().map(|(name, value)| name.len() + value.len());
     let tags = object.settings.tags.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -190,7 +187,7 @@ fn validate(object: &SourceObject) -> Result<(), ReplicaError> {
         (is_token(&object.etag), "its ETag is malformed"),
         (header_bytes.sum::<usize>() <= HEADER_BYTES_MAX, "its headers are too large"),
         (object.headers.iter().all(is_stored_header), "it has a header that is not stored"),
-        (Tags::new(tags, TAGS_MAX).is_ok(), "its tags are not allowed"),
+        (Tags::new(tags, Tags::STORED_MAX).is_ok(), "its tags are not allowed"),
         (object.lock.retention.is_none_or(|it| it.until <= DATE_MAX), "its lock never ends"),
         (has_checksums, "a checksum is malformed"),
         (is_layout, "its parts do not add up to the object"),
@@ -225,5 +222,34 @@ fn is_stored_header((name, value): &(String, String)) -> bool {
             ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
         }
         name => name.starts_with("x-amz-meta-"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ObjectLock, SourceEncryption, SourceObject, Tags, validate};
+    use crate::catalog::records::ObjectSettings;
+    use crate::registry::settings::StorageClass;
+
+    fn object_with_tags(count: usize) -> SourceObject {
+        let pairs = (0..count).map(|index| (format!("key-{index}"), "value".to_owned()));
+        let tags = Tags::new(pairs, count).unwrap();
+        SourceObject {
+            size: 1,
+            etag: "etag".to_owned(),
+            headers: Vec::new(),
+            checksums: Vec::new(),
+            parts: Vec::new(),
+            lock: ObjectLock::default(),
+            settings: ObjectSettings { tags, ..ObjectSettings::default() },
+            class: StorageClass::default(),
+            encryption: SourceEncryption::Plain,
+        }
+    }
+
+    #[test]
+    fn a_replica_may_have_as_many_tags_as_an_imported_object() {
+        validate(&object_with_tags(Tags::STORED_MAX)).unwrap();
+        validate(&object_with_tags(Tags::STORED_MAX + 1)).unwrap_err();
     }
 }

@@ -39,6 +39,10 @@ pub enum InvalidTag {
 }
 
 impl Tags {
+    /// The maximum number of tags that a stored object can have. An S3 request can set only ten, but
+    /// an import keeps all tags of an object from a store that allows more.
+    pub const STORED_MAX: usize = 50;
+
     /// Validates `pairs` and builds a set of at most `most` tags.
     ///
     /// # Errors
