@@ -94,6 +94,11 @@ pub(crate) struct VersionCoordinate {
 }
 
 impl VersionCoordinate {
+    /// Returns the coordinate that no version of `key` follows.
+    const fn end_of(key: Key) -> Self {
+        Self { key, name: VersionName::FIRST, is_null: true }
+    }
+
     /// Returns the version ID.
     pub(crate) const fn id(&self) -> VersionId {
         if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
@@ -196,6 +201,33 @@ impl DigestPage {
         self.count += 1;
         self.listed.extend(wanted.contains(&leaf).then_some(version));
     }
+
+    /// Moves the cursor to the end of a listing that is not the last one. During an import, a
+    /// listing can end beyond its last version, and it is empty if clients have deleted all keys in
+    /// its range. The cursor must still advance, because `None` would mean the end of the bucket.
+    fn continue_after(
+        &mut self,
+        (key, version): (Bytes, Option<VersionId>),
+        request: &ListVersions,
+    ) -> Result<(), CatalogError> {
+        if version.is_some() {
+            return Ok(());
+        }
+        let has_advanced = self.next.as_ref().is_some_and(|it| {
+            it.key.to_bytes() != request.after_key
+                || Some(VersionId::Named(it.name)) != request.after_version
+        });
+        match Key::new(key) {
+            Ok(key) => self.next = Some(VersionCoordinate::end_of(key)),
+            // The origin can list a name that is not a valid key.
+            Err(_) if has_advanced => {}
+            Err(error) => {
+                let reason = format!("cannot continue the listing of the origin: {error}");
+                return Err(CatalogError::Refused { reason });
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Catalog {
@@ -232,9 +264,8 @@ impl Catalog {
                     page.add_version(VersionDigest { coordinate, digest }, &wanted);
                 }
             }
-            if listing.next.is_none() {
-                return Ok(DigestPage { next: None, ..page });
-            }
+            let Some(end) = listing.next else { return Ok(DigestPage { next: None, ..page }) };
+            page.continue_after(end, &request)?;
             if page.listed.len() >= PAGE_VERSIONS || clock.monotonic() >= deadline {
                 return Ok(page);
             }
@@ -334,5 +365,28 @@ impl ReplicaReceiver<'_> {
             }
         };
         Ok(self.catalog.version_statuses(self.bucket, scope, versions, &ids).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::{DigestPage, Key, ListVersions, VersionCoordinate};
+
+    #[test]
+    fn an_empty_listing_that_is_not_the_last_advances_the_cursor() {
+        let (mut page, request) = (DigestPage::default(), ListVersions::default());
+
+        page.continue_after((Bytes::from("m"), None), &request).unwrap();
+
+        assert_eq!(page.next, Some(VersionCoordinate::end_of(Key::new("m").unwrap())));
+    }
+
+    #[test]
+    fn a_cursor_that_cannot_advance_fails_the_scan() {
+        let (mut page, request) = (DigestPage::default(), ListVersions::default());
+
+        page.continue_after((Bytes::from("m".repeat(2000)), None), &request).unwrap_err();
     }
 }
