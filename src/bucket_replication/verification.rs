@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::env::TaskHandle;
 use crate::registry::BucketRecord;
-use crate::registry::settings::Subscription;
+use crate::registry::settings::{Purpose, Subscription};
 use crate::types::BucketId;
 
 use super::backfill::common_prefix;
@@ -134,6 +134,10 @@ impl Replicator {
             let (catalog, client) = (&self.catalog, &destination.client);
             let compared = plain::compare(catalog, client, (bucket, subscription), result);
             return compared.boxed().await.map_err(|error| error.to_string());
+        }
+        // An object that is still only in the origin has no digest, so it would count as equal.
+        if bucket.settings.subscriptions.of(Purpose::Import).next().is_some() {
+            return Err("an import is running; verify the replicas when it has finished".to_owned());
         }
         let options = CompareOptions {
             prefix: common_prefix(subscription).to_owned(),

@@ -18,7 +18,7 @@ from content import MIB, data
 from minio_clients import SDKS
 from programs import run, stored
 from refusals import refused
-from replicas import Relay
+from replicas import Relay, add_target, catch_up, new_bucket, replicate, rule, verify
 from test_console import chromium, new_tab  # noqa: F401 (fixtures)
 
 MINIO = SDKS / "minio-server" / "bin" / "minio"
@@ -223,6 +223,20 @@ def test_a_versioned_and_encrypted_bucket_receives_null_versions(migration):
     assert m.read("large") == data(4, 5 * MIB) + b"end"
     head = m.new.head_object(**m.at("large"))
     assert (head["ServerSideEncryption"], head["ETag"]) == ("aws:kms", m.old.head_object(**m.at("large"))["ETag"])
+
+
+def test_exact_replicas_are_verified_only_after_the_import(migration, origin):
+    m = migration
+    m.fill("first", "second")
+    m.start(*STALLED)
+    arn = add_target(m.node, origin.nodes[0].endpoint, new_bucket(m.old), origin.key)
+    replicate(m.node.s3(), m.name, rule(arn, ExistingObjectReplication={"Status": "Enabled"}))
+
+    early = m.node.cli("replication", "verify", m.name, check=False)
+    assert early.returncode == 1 and "an import is running" in early.stdout, early.stdout + early.stderr
+    m.finish()
+    catch_up(m.node, m.name)
+    assert verify(m.node, m.name) == (0, {})
 
 
 def test_cancelling_shows_the_loss_and_needs_force(migration):
