@@ -85,6 +85,11 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
             headers.push((name.to_owned(), values.join(",")));
         }
     }
+    // A PUT rejects any other redirect, and so does the receiver of a replica.
+    headers.retain(|(name, value)| {
+        name != "x-amz-website-redirect-location"
+            || ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
+    });
     headers.sort_unstable();
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > HEADER_BYTES_MAX {
@@ -92,8 +97,9 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
             format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
         return Err(ImportError::Invalid(reason));
     }
-    if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX {
-        return Err(malformed("the ETag is missing or too long"));
+    let is_token = head.etag.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
+    if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX || !is_token {
+        return Err(malformed("the ETag is missing, too long or malformed"));
     }
     let modified = head.last_modified.ok_or_else(|| malformed("Last-Modified is missing"))?;
     let checksum = |algorithm: ChecksumAlgorithm| {
