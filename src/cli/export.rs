@@ -82,9 +82,11 @@ fn passphrase(file: Option<&Path>) -> anyhow::Result<Option<String>> {
 /// Writes a file that only its owner can read. A failure leaves an earlier file unchanged.
 fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
     // A rename would replace a device or a pipe instead of writing to it.
-    if path.metadata().is_ok_and(|it| !it.is_file()) || path.is_symlink() {
+    if path.metadata().is_ok_and(|it| !it.is_file()) {
         return std::fs::write(path, text);
     }
+    // The rename must replace the target of a symbolic link, and not the link itself.
+    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.tmp", std::process::id()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;

@@ -157,6 +157,18 @@ def test_a_plain_export_needs_no_passphrase_in_a_cluster_with_the_same_secret(so
         assert set(actions(source, tmp_path / str(number)).values()) == {"unchanged"}
 
 
+def test_an_export_through_a_symbolic_link_replaces_the_target_with_a_private_file(source, tmp_path):
+    link, target = tmp_path / "latest.json", tmp_path / "target.json"
+    target.write_text("an earlier export")
+    target.chmod(0o644)
+    link.symlink_to(target)
+
+    source.cli("cluster", "export", str(link))
+
+    assert link.is_symlink() and stat.S_IMODE(target.stat().st_mode) == 0o600
+    assert json.loads(target.read_text())["contents"]
+
+
 def test_damaged_files_and_wrong_passphrases_are_explained(source, export, tmp_path):
     (file, flags), bad = export, tmp_path / "bad"
     text = file.read_text()
