@@ -108,8 +108,8 @@ function importCard(it, changed) {
 export async function show(page) {
   const content = h('div.stack');
   const begin = async () => {
-    const [warning] = (await start())?.result.warnings ?? [];
-    if (warning) toast(warning, 'warn');
+    const warnings = (await start())?.result.warnings ?? [];
+    if (warnings.length) toast(warnings.map(sentence).join(' '), 'warn');
     refresh();
   };
   fill(page.root, heading('Imports', button('Import a bucket', begin, { class: 'primary' })), content);

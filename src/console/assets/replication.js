@@ -87,11 +87,22 @@ async function status(bucket, reload) {
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 
+const DISCARDED = 'Changes that are still pending for a destination are discarded when its last rule is removed.';
+
+/**
+ * @typedef {{ Rules?: { Destination?: { Bucket?: string } }[] }} Rules
+ * @param {?Rules} document
+ */
+const destinations = (document) => (document?.Rules ?? []).map((it) => it.Destination?.Bucket);
+
 /** The editor for the replication rules of a bucket, in the form that `documents.js` describes. */
 export const replicationSetting = {
   title: 'Replication', status,
   about: 'Replication copies objects to a bucket at another S3 endpoint. The destination is the ARN of a target that an operator has added.',
   blank: () => ({ Role: '' }),
+  removalWarning: DISCARDED,
+  /** @param {Bucket} bucket @param {Rules} wanted @param {?Rules} stored */
+  warning: (bucket, wanted, stored) => destinations(stored).some((it) => !destinations(wanted).includes(it)) && DISCARDED,
   each: { list: 'Rules', noun: 'rule', fresh: () => ({ Status: 'Enabled', Filter: {}, DeleteMarkerReplication: { Status: 'Enabled' } }) },
   /** @param {{ Filter?: { And?: object }, Prefix?: string }} rule */
   fields: (rule) => [
