@@ -326,7 +326,9 @@ def test_a_wrong_size_in_the_listing_does_not_stall_a_limited_scan(migration, or
 
     m.start("--bandwidth", "100000")
 
-    assert m.command("wait", m.name, "--timeout", "80")["state"] == "finished"
+    # The scan ends, and reports that the listing disagrees with the copy.
+    status = m.command("wait", m.name, "--timeout", "80", code=3)
+    assert status["copied_objects"] == 1 and [it["key"] for it in status["last_pass"]["problems"]] == ["k"]
     assert stored(m.new, m.name) == {"k": b"k" + PADDING}
 
 
