@@ -134,8 +134,7 @@ async fn inject_faults(
     let result = nemesis.run(&schedule).await?;
     result.fallen.into_iter().for_each(|exit| context.violation(exit));
     testbed.heal().await?;
-    let has_grown = result.effects.iter().any(|effect| took(effect, Kind::Add));
-    let complete = async || complete_layouts([&east, &west], has_grown).await;
+    let complete = async || complete_layouts([&east, &west], &result.effects).await;
     let members = testbed.await_success("the layouts did not change", complete).await?;
     testbed.cluster_mut().note_members(members.clone());
     let probe = testbed.client().clone();
@@ -149,8 +148,9 @@ async fn inject_faults(
 /// faults can hold up these changes, which must then happen while the clients are still running.
 async fn complete_layouts(
     [east, west]: [&Operator; 2],
-    has_grown: bool,
+    effects: &[Effect],
 ) -> anyhow::Result<Vec<usize>> {
+    let has_grown = effects.iter().any(|effect| took(effect, Kind::Add));
     let layout = east.layout().await.context("no node of east returned its layout")?;
     let members = all_members(&layout);
     if !has_grown && members == FOUNDERS[0] {

@@ -69,7 +69,7 @@ async fn unversioned_step(worker: &mut Worker, node: usize) {
     let at = Target { node, bucket: OBJECTS, key: &key };
     match worker.draw(100) {
         0..40 => drop(worker.get(at, BodySizes::Mixed, None).await),
-        40..60 => drop(worker.delete(at).await),
+        40..60 => _ = worker.delete(at).await,
         _ => drop(worker.put(at, BodySizes::Mixed).await),
     }
 }
