@@ -155,7 +155,7 @@ impl Placements {
         })
     }
 
-    /// Saves the write of `request`, which the home has rejected.
+    /// Saves the write of `request`, which another site has rejected.
     pub(super) async fn set_aside(
         &self,
         request: DeliveryRequest<'_>,
