@@ -429,9 +429,9 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::DateByStamps,
-        ("lifecycle", "version_keeps_parts_uploaded_through_a_previously_skewed_node"),
+        ("catalog", "overwritten_object_is_freed_on_time_after_the_clocks_were_ahead"),
         1,
-        "the data of a live version is garbage collected",
+        "unreferenced data is freed hours late",
     ),
     test(
         Mutation::SwapAnyBody,

@@ -1242,6 +1242,29 @@ fn aborted_upload_is_freed_while_a_replica_is_down() {
 }
 
 #[test]
+fn overwritten_object_is_freed_on_time_after_the_clocks_were_ahead() {
+    with_cluster(3, 43, |harness| async move {
+        let bucket = harness.bucket(Level::Strong).await;
+        let wall = |number| harness.world().wall(World::node_id(number)).unwrap();
+        let extents = || {
+            let rows = harness.cluster.rows(World::node_id(1));
+            rows.keys().filter(|(family, _)| *family == Family::Extents).count()
+        };
+        put(&harness.node(1), &bucket, "k", 30_000).await.unwrap();
+        (1..=3).for_each(|number| wall(number).jump(3 * 3_600_000));
+        put(&harness.node(1), &bucket, "stamped", 10).await.unwrap();
+        (1..=3).for_each(|number| wall(number).set_right());
+        harness.sleep(8).await;
+        assert!(extents() > 0);
+
+        put(&harness.node(1), &bucket, "k", 10).await.unwrap();
+
+        harness.sleep(300).await;
+        assert_eq!(extents(), 0);
+    });
+}
+
+#[test]
 fn reader_of_an_overwritten_object_gets_the_full_grace_period() {
     let defaults = ClusterOptions::default();
     let hours = |hours: u64| Duration::from_secs(hours * 3_600);
