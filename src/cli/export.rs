@@ -85,8 +85,9 @@ fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
     if path.metadata().is_ok_and(|it| !it.is_file()) {
         return std::fs::write(path, text);
     }
-    // The rename must replace the target of a symbolic link, and not the link itself.
-    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    // The rename must replace the target of a symbolic link, even if that target does not exist yet.
+    let missing_target = |_| path.read_link().map(|target| path.with_file_name(target));
+    let path = &path.canonicalize().or_else(missing_target).unwrap_or_else(|_| path.to_owned());
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".{}.tmp", std::process::id()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;

@@ -157,11 +157,13 @@ def test_a_plain_export_needs_no_passphrase_in_a_cluster_with_the_same_secret(so
         assert set(actions(source, tmp_path / str(number)).values()) == {"unchanged"}
 
 
-def test_an_export_through_a_symbolic_link_replaces_the_target_with_a_private_file(source, tmp_path):
+@pytest.mark.parametrize("has_target", [True, False])
+def test_an_export_through_a_symbolic_link_writes_the_target_as_a_private_file(source, tmp_path, has_target):
     link, target = tmp_path / "latest.json", tmp_path / "target.json"
-    target.write_text("an earlier export")
-    target.chmod(0o644)
-    link.symlink_to(target)
+    if has_target:
+        target.write_text("an earlier export")
+        target.chmod(0o644)
+    link.symlink_to(target.name)
 
     source.cli("cluster", "export", str(link))
 
