@@ -219,8 +219,9 @@ impl Delivery for Placements {
         // Discarding a change would make the sites diverge, so no failure is permanent.
         let sent = Box::pin(send_change(&self.catalog, &peer, request)).await;
         let sent = sent.map_err(|error| DeliveryError::Retry(error.to_string()))?;
-        // The placement must not decide this, because this site may learn of its own failover during
-        // the delivery. If several sites report the conflict, each report saves the same object.
+        // Every conflict is saved, whichever site reports it. The placement in `request` may name
+        // the wrong home, because this site can learn of its own failover during the delivery.
+        // Saving a conflict twice writes the same object.
         if sent == Sent::Conflict && request.change.summary.kind != EventKind::Existing {
             Box::pin(self.set_aside(request)).await.map_err(|error| {
                 DeliveryError::Retry(format!("cannot set a conflicting write aside: {error}"))
