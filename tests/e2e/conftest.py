@@ -12,6 +12,8 @@ import urllib3.util.connection
 from cluster import Cluster
 from content import KIB, MIB, data
 
+pytest_plugins = ["prerequisites", "suites"]
+
 LOGS = pathlib.Path(os.environ.get("E2E_LOGS", "/tmp/quorate-e2e-logs"))
 _open = []
 

@@ -287,10 +287,9 @@ def test_session_names_its_user_and_parent_key(node, bucket, log):
     assert not [secret for secret in (key[1], temporary[1], session["SessionToken"]) if secret in log.text()]
 
 
+@pytest.mark.needs("mc")
 def test_mc_admin_is_logged_without_the_secret_of_the_new_user(node, log, tmp_path):
     program = pathlib.Path(os.environ["E2E_SDKS"]) / "minio-client/bin/mc"
-    if not program.exists():
-        pytest.skip("MinIO's client is not installed")
     for arguments in (
         ["alias", "set", "q", node.endpoint, *node.cluster.key],
         ["admin", "user", "add", "q", "bob", "new-user-secret"],

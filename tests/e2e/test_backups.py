@@ -10,12 +10,13 @@ from cluster import REGION, until
 from content import MIB, data
 from programs import read_tree, run
 
+pytestmark = pytest.mark.lengthy
 
+
+@pytest.mark.needs("restic")
 def test_restic_backs_up_checks_prunes_and_restores_while_a_node_is_away(
     new_cluster, tree, tmp_path
 ):
-    if not shutil.which("restic"):
-        pytest.skip("restic is not installed")
     cluster = new_cluster(3)
     first, second, third = cluster.nodes
     root, files = tree
@@ -68,6 +69,7 @@ def mounted(new_cluster, tmp_path):
     subprocess.run(["umount", folder], check=True, timeout=60)
 
 
+@pytest.mark.needs("s3fs")
 def test_a_mounted_bucket_is_a_folder_like_others_while_nodes_die(mounted, tree):
     (cluster, folder), (root, files) = mounted, tree
     first, gateway, third = cluster.nodes

@@ -49,6 +49,8 @@ from test_versions import (
     versioned,
 )
 
+pytestmark = pytest.mark.lengthy
+
 
 @pytest.fixture(scope="module")
 def cluster(new_module_cluster):

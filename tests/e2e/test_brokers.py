@@ -5,13 +5,13 @@ import json
 
 import pytest
 
-from brokers import KAFKA, LOGIN, NATS, PASSWORD, RABBITMQ, Kafka, Nats, NatsClient, RabbitMq
+from brokers import LOGIN, PASSWORD, Kafka, Nats, NatsClient, RabbitMq
 from cluster import until
 from issuer import certificates
 from receivers import DELIVERY_SECONDS, object_of, subscribe, target, wait_for_target
 
 pytestmark = pytest.mark.lengthy
-needs_nats = pytest.mark.skipif(not NATS.exists(), reason="NATS is not installed")
+needs_nats = pytest.mark.needs("nats")
 KEYS = [f"key {n}" for n in range(6)]
 
 
@@ -52,7 +52,7 @@ def wait_for_error(node, bucket, text=""):
     return wait_for_target(node, bucket, lambda it: it["last_error"] and text in it["last_error"])
 
 
-@pytest.mark.skipif(not KAFKA.exists(), reason="Kafka is not installed")
+@pytest.mark.needs("kafka")
 def test_kafka_receives_the_events_from_before_its_start_and_after_its_crash(node, tmp_path):
     kafka, server, messages, partitions = pytest.importorskip("kafka"), Kafka(tmp_path), [], set()
     bucket = subscribe(node, f"kafka://127.0.0.1:{server.port}/events")
@@ -138,7 +138,7 @@ def test_nats_with_tls_and_permissions(node, tmp_path):
         assert "ermissions" in probe(node, "nats-denied", f"nats+tls://{LOGIN}{address}/denied", "--ca-file", ca)
 
 
-@pytest.mark.skipif(not RABBITMQ.exists(), reason="RabbitMQ is not installed")
+@pytest.mark.needs("rabbitmq")
 def test_rabbitmq_keeps_unroutable_events_pending_and_survives_a_crash(node, tmp_path):
     pika, server, messages = pytest.importorskip("pika"), RabbitMq(tmp_path), []
     address = f"amqp://{LOGIN}127.0.0.1:{server.port}"

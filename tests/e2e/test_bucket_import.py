@@ -378,8 +378,6 @@ def test_the_console_starts_and_cancels_an_import(migration, request):
 
 @pytest.fixture
 def minio(tmp_path):
-    if not MINIO.exists():
-        pytest.skip("MinIO's server is not installed")
     endpoint, key = f"http://127.0.0.1:{free_port()}", ("minio-root", secrets.token_hex(8))
     quiet = {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off"}
     environment = clean_environment(HOME=str(tmp_path), MINIO_ROOT_USER=key[0], MINIO_ROOT_PASSWORD=key[1], **quiet)

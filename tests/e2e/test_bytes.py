@@ -70,6 +70,7 @@ def test_a_range_that_means_nothing_yields_the_whole_object(s3, bucket, header):
     assert s3.get_object(Bucket=bucket, Key="k", Range=header)["Body"].read() == b"0123456789"
 
 
+@pytest.mark.lengthy
 def test_an_object_of_a_gibibyte_comes_back_and_takes_little_memory(cluster, clients, bucket):
     transfer = boto3.s3.transfer.TransferConfig(multipart_chunksize=65 * MIB, max_concurrency=3)
     seed, began = "gib", time.monotonic()

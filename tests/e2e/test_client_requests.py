@@ -13,7 +13,7 @@ from content import MIB, data
 from refusals import refused, send
 from test_encryption import OTHER, OURS
 from test_forms import post
-from test_mc import MC, Client
+from test_mc import Client
 
 SSE = "x-amz-server-side-encryption"
 KMS = {"ServerSideEncryption": "aws:kms"}
@@ -53,7 +53,7 @@ def set_rule(s3, bucket, rule):
     return s3.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"][0]
 
 
-@pytest.mark.skipif(not MC.exists(), reason="MinIO's client is not installed")
+@pytest.mark.needs("mc")
 @pytest.mark.parametrize(("flag", "key", "method"), [("--enc-s3", "", "AES256"), ("--enc-kms", "=clients", "aws:kms")])
 def test_mc_uploads_an_encrypted_object_in_parts(cluster, s3, bucket, tmp_path, flag, key, method):
     body = data("mc", 17 * MIB)

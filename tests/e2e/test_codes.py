@@ -107,6 +107,7 @@ def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
     must_be_whole(nodes[0].s3(), {f"with {pair} away": 3 * MIB for pair in [(1, 2), (0, 5), (3, 4)]})
 
 
+@pytest.mark.alone
 def test_fourteen_nodes_bear_the_loss_of_four(new_cluster):
     cluster = new_cluster(14, more_config=f'[classes.{CLASS}]\ncode = "10+4"')
     nodes, sizes = cluster.nodes, {"even": 10 * MIB, "odd": 7 * MIB + 12_345}

@@ -6,6 +6,8 @@ import pytest
 
 from writers import Table
 
+pytestmark = pytest.mark.lengthy
+
 
 @pytest.mark.parametrize("kind", ["log", "slots"])
 def test_concurrent_commits_are_kept_once_while_nodes_die(new_cluster, tmp_path, kind):

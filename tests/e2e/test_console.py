@@ -21,7 +21,7 @@ from openapi_schema_validator import OAS31Validator
 from openapi_spec_validator import validate
 from playwright.sync_api import expect, sync_playwright
 
-from browser import AFAR, AXE, Line, Tab, launch
+from browser import AFAR, Line, Tab, launch
 from cluster import free_port, until
 from content import MIB, Stream, data
 from membership import admin, replica_names, wait_until_down
@@ -654,6 +654,7 @@ def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab
 
 
 @pytest.mark.lengthy
+@pytest.mark.alone
 def test_the_first_page_is_painted_with_an_empty_cache(new_tab, cluster):
     def first_page():
         tab = new_tab(cluster.nodes[0].admin_url)
@@ -672,6 +673,7 @@ def test_the_first_page_is_painted_with_an_empty_cache(new_tab, cluster):
 
 
 @pytest.mark.lengthy
+@pytest.mark.alone
 def test_a_killed_node_shows_within_five_seconds(new_tab, new_cluster):
     cluster = new_cluster()
     tab = new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
@@ -860,7 +862,7 @@ def test_the_port_of_its_own_serves_the_console_and_nothing_else(new_tab, new_cl
 
 
 @pytest.mark.lengthy
-@pytest.mark.skipif(not AXE.exists(), reason="axe needs npm to be installed")
+@pytest.mark.needs("axe")
 @pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 1280), ("light", 375)])
 def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket, scheme, width):
     key = "a-long-name-" * 12

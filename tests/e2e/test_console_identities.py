@@ -9,7 +9,6 @@ import pathlib
 import pytest
 from playwright.sync_api import expect
 
-from browser import AXE
 from identities import Account, allow, trust
 from refusals import refused
 from test_console import MARKUP, ask, at, chromium, new_tab, web  # noqa: F401 (chromium and new_tab are fixtures)
@@ -201,7 +200,7 @@ def test_a_narrowed_key_of_the_account_sees_only_its_buckets(account):
 
 
 @pytest.mark.lengthy
-@pytest.mark.skipif(not AXE.exists(), reason="axe needs npm to be installed")
+@pytest.mark.needs("axe")
 @pytest.mark.parametrize("width", [1280, 375])
 def test_the_pages_fit_the_screen_and_are_accessible(tab, cluster, account, width):
     document = account.file(allow("s3:GetObject", f"{account.bucket}/*"))

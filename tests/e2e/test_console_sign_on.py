@@ -12,6 +12,8 @@ from iam_accounts import Account, allow, client
 from issuer import CLIENT_ID, CLIENT_SECRET, Issuer, federated_trust, reconfigure
 from refusals import refused
 
+pytestmark = pytest.mark.needs("chromium")
+
 web = urllib3.PoolManager(retries=False)
 
 

@@ -12,7 +12,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cluster import BINARY, Cluster, clean_environment, until
 from content import MIB, data
 
-pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="concerns x86-64 binaries")
+pytestmark = [
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="concerns x86-64 binaries"),
+    pytest.mark.may_skip("concerns x86-64 binaries"),
+    pytest.mark.needs("qemu"),
+]
 CONFIG = '[classes.STANDARD_IA]\ncode = "2+1"\n[limits]\nrequest_deadline = "120s"\n'
 PATIENCE_SECONDS = 300
 

@@ -199,6 +199,7 @@ def test_a_capacity_is_a_limit_only_where_that_is_said(new_cluster):
     assert "n1" in finding(node, "CAPACITY_EXCEEDS_DISKS")["summary"]
 
 
+@pytest.mark.may_skip("other file systems may not tell what they have in memory")
 def test_what_is_in_the_page_cache_is_taken_from_there_and_the_rest_from_the_disk(new_cluster):
     (node,) = new_cluster(1).nodes
     kind = subprocess.run(["stat", "-f", "-c", "%T", node.data_dir], capture_output=True, text=True)

@@ -13,6 +13,8 @@ from content import KIB, MIB, data
 from pods import PATIENCE_SECONDS, SECRETS, Release, helm, render
 from test_start import Bare
 
+pytestmark = pytest.mark.needs("helm", "iproute2")
+
 BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
 SMALL = {"environment": {"QUORATE_CLUSTER__PARTITIONS": 16}, "disk": {"size": "1Gi"}}
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="creates network namespaces")

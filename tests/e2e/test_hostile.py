@@ -17,6 +17,8 @@ from cluster import until
 from content import MIB, data
 from refusals import send, sign
 
+pytestmark = pytest.mark.lengthy
+
 
 @pytest.fixture(scope="module")
 def target(cluster):
@@ -231,6 +233,7 @@ def test_a_hostile_document_is_refused(target, document):
     assert b"<Code>MalformedXML</Code>" in body or b"<Code>Max" in body or b"<Code>Entity" in body
 
 
+@pytest.mark.alone
 def test_fifty_slow_connections_keep_nobody_else_from_being_served(target):
     slow = [connect(target.s3_port) for _ in range(25)] + [
         connect(target.tls_port) for _ in range(25)

@@ -26,6 +26,9 @@ SECRETS = {
     "QUORATE_ROOT_SECRET_ACCESS_KEY": "correct-horse",
 }
 pytestmark = [
+    pytest.mark.manual("needs the container image of a release build"),
+    pytest.mark.may_skip("set QUORATE_IMAGE to an archive of `make package`"),
+    pytest.mark.needs("mc"),
     pytest.mark.skipif(not IMAGE, reason="set QUORATE_IMAGE to an archive of `make package`"),
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("bwrap"), reason="needs root and bubblewrap"),
 ]

@@ -8,11 +8,11 @@ from playwright.sync_api import expect, sync_playwright
 
 from browser import Tab, launch
 from iam_accounts import Account, allow, client, session_key
-from identity_servers import KEYCLOAK, keycloak
+from identity_servers import keycloak
 from issuer import CLIENT_ID, CLIENT_SECRET, anonymous_sts, federated_trust, reconfigure
 from refusals import refused
 
-pytestmark = [pytest.mark.lengthy, pytest.mark.skipif(not KEYCLOAK.exists(), reason="Keycloak is not installed")]
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("keycloak", "chromium")]
 PASSWORD = "correct horse"
 GROUPS = {"ada": "readwrite", "olga": "storage-admins"}
 

@@ -8,12 +8,12 @@ import sys
 import pytest
 
 from iam_accounts import Account, allow
-from identity_servers import KUBERNETES, Kubernetes
+from identity_servers import Kubernetes
 from issuer import WORKLOAD, anonymous_sts, reconfigure, workload_environment
 from programs import run
 from refusals import refused
 
-pytestmark = [pytest.mark.lengthy, pytest.mark.skipif(not KUBERNETES.exists(), reason="Kubernetes is not installed")]
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("kubernetes")]
 MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "kubernetes-service-accounts.md"
 
 

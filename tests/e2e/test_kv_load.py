@@ -12,7 +12,7 @@ from cluster import until
 from kv import Kv
 from test_kv_features import create_bucket, total, update
 
-pytestmark = pytest.mark.lengthy
+pytestmark = pytest.mark.alone
 
 WAITERS = 10_000
 # The memory of a waiting reader, including its connection.

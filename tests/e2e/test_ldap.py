@@ -9,11 +9,11 @@ from minio.credentials import LdapIdentityProvider
 
 from cluster import PATIENCE_SECONDS, until
 from iam_accounts import Account, allow, client, policy
-from identity_servers import OPENLDAP, OpenLdap
+from identity_servers import OpenLdap
 from issuer import certificates, findings, reconfigure
 from refusals import refused, send
 
-pytestmark = [pytest.mark.lengthy, pytest.mark.skipif(not OPENLDAP.exists(), reason="OpenLDAP is not installed")]
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("openldap")]
 BASE = "dc=example,dc=org"
 PASSWORD = "pass word&+"
 

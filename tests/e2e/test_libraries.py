@@ -2,11 +2,12 @@
 
 import os
 import pathlib
-import subprocess
 
 import pytest
 
 from test_sdks import endpoint, run
+
+pytestmark = pytest.mark.lengthy
 
 PROGRAM = pathlib.Path(__file__).parent / "clients" / "libraries.py"
 PYTHON = pathlib.Path(os.environ.get("E2E_TABLES", "/nowhere")) / "bin/python"
@@ -47,9 +48,8 @@ def named(value, scheme):
 
 @pytest.mark.parametrize("tls", [False, True], ids=["http", "https"])
 @pytest.mark.parametrize("library", FOUND)
+@pytest.mark.needs("tables")
 def test_a_library_writes_finds_and_reads(cluster, library, tls):
-    if not PYTHON.exists() or subprocess.run([PYTHON, "-c", f"import {library}"]).returncode:
-        pytest.skip(f"{library} is not installed")
     node, scheme = cluster.nodes[1], "https" if tls else "http"
     bucket = f"{library}-{scheme}"
     if library in ("duckdb", "opendal"):

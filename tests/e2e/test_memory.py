@@ -66,6 +66,8 @@ def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(ne
 
 
 @pytest.mark.heavy
+@pytest.mark.manual("stores three replicas of a 5 GiB object")
+@pytest.mark.may_skip("set E2E_HEAVY=1 to run it")
 def test_an_object_of_five_gibibytes_takes_no_more_memory_than_a_small_one(new_cluster):
     cluster, size = new_cluster(3), 5 * GIB
     cluster.nodes[0].s3().create_bucket(Bucket="big")

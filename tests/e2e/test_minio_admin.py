@@ -9,10 +9,10 @@ from Crypto.Cipher import AES
 from minio.error import MinioAdminException
 
 from iam_accounts import Account, allow, client, deny, policy, session_key
-from minio_clients import MC, Shell, sdk
+from minio_clients import Shell, sdk
 from refusals import presigned, refused, send
 
-needs_mc = pytest.mark.skipif(not MC.exists(), reason="MinIO's client is not installed")
+needs_mc = pytest.mark.needs("mc")
 PREFIX = "/minio/admin/v3/"
 READ = json.loads(policy(allow(["s3:GetObject"])))
 

@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 from cluster import clean_environment, free_port, until
 from iam_accounts import Account, allow, client, deny, policy
-from minio_clients import MC, SDKS, Shell
+from minio_clients import SDKS, Shell
 from refusals import refused
 
 MINIO = SDKS / "minio-server" / "bin" / "minio"
@@ -182,7 +182,7 @@ def permitted_requests(server, root_key):
 
 
 @pytest.mark.lengthy
-@pytest.mark.skipif(not (MC.exists() and MINIO.exists()), reason="MinIO's server or client is not installed")
+@pytest.mark.needs("mc")
 def test_imported_keys_have_the_same_rights_as_in_minio(account, minio, tmp_path):
     bucket = "arn:aws:s3:::migrated"
     own_prefix = {"StringLike": {"s3:prefix": ["${aws:username}/*"]}}

@@ -4,7 +4,6 @@ import concurrent.futures
 import contextlib
 import os
 import secrets
-import shutil
 import subprocess
 import time
 
@@ -15,7 +14,7 @@ from cluster import BINARY, Cluster, until
 from containers import own_network
 from content import MIB, data
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("tc"), reason="needs root and iproute2")
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="needs root"), pytest.mark.needs("iproute2")]
 
 PIPED = "quorate_peer_tcp_bytes_total"
 SIZE = 4 * MIB

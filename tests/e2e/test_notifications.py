@@ -14,7 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
 from issuer import certificates
-from minio_clients import MC, Shell
+from minio_clients import Shell
 from receivers import DELIVERY_SECONDS, Webhook, configure, object_of, rule, subscribe, target, wait_for_target
 
 
@@ -321,7 +321,7 @@ def test_a_full_backlog_blocks_writes_or_drops_events(node, s3, new_hook):
     assert sorted(it["key"] for it in down.wait_for(6)) == stored[:6]
 
 
-@pytest.mark.skipif(not MC.exists(), reason="MinIO's client is not installed")
+@pytest.mark.needs("mc")
 def test_mc_event_with_a_webhook_from_minio_variables(cluster, hook, tmp_path):
     node, arn = cluster.nodes[2], "arn:minio:sqs::PRIMARY:webhook"
     settings = {"ENABLE": "on", "ENDPOINT": hook.url, "AUTH_TOKEN": "Token t"}

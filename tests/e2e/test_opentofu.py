@@ -16,7 +16,7 @@ TOFU = PREFIX / "bin/tofu"
 
 
 @pytest.mark.lengthy
-@pytest.mark.skipif(not TOFU.exists(), reason="OpenTofu is not installed")
+@pytest.mark.needs("opentofu")
 def test_the_plan_after_an_apply_is_empty(cluster, tmp_path):
     account = Account(cluster.nodes[0])
     shutil.copy(pathlib.Path(__file__).parent / "clients/identities.tf", tmp_path)

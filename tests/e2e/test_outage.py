@@ -11,6 +11,8 @@ from cluster import until
 from content import KIB, MIB, data
 from refusals import refused
 
+pytestmark = pytest.mark.lengthy
+
 SIZES = [5, 20 * KIB, 300 * KIB, 2 * MIB]
 
 

@@ -15,6 +15,8 @@ from content import MIB, data
 from programs import run
 from proxies import DOMAIN, START, Proxy, program
 
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("proxies")]
+
 ODD_KEYS = [
     "a b+c%2Fd",
     "a//b",

@@ -4,6 +4,7 @@ import contextlib
 import json
 import subprocess
 
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import BINARY, clean_environment, until
@@ -47,6 +48,7 @@ def test_conditional_writes_hold_through_three_gateways(cluster, bucket):
     assert "races with one winner: 20 (0 unacknowledged)" in checks["racing creators"]["seen"]
 
 
+@pytest.mark.alone
 def test_of_a_thousand_creators_one_wins_each_key_while_a_node_dies_and_returns(new_cluster):
     cluster = new_cluster(3)
     client, third = cluster.nodes[0].s3(), cluster.nodes[2]

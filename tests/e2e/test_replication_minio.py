@@ -29,7 +29,7 @@ from replicas import (
 )
 from test_minio_import import minio  # noqa: F401 (a fixture)
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("minio")]
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ import datetime
 import json
 import os
 import pathlib
-import shutil
 import subprocess
 
 import pytest
@@ -13,6 +12,8 @@ import urllib3
 
 from cluster import REGION, clean_environment
 from content import MIB, Stream, data
+
+pytestmark = pytest.mark.lengthy
 
 CLIENTS = pathlib.Path(__file__).parent / "clients"
 # `run.sh` puts there what it could install.
@@ -43,10 +44,9 @@ def endpoint(node, tls):
 
 
 @pytest.mark.parametrize("tls", [False, True], ids=["http", "https"])
+@pytest.mark.needs("javascript_sdk")
 def test_javascripts_sdk_puts_streams_signs_urls_and_posts_forms(cluster, tls):
     modules = INSTALLED / "node_modules"
-    if not modules.exists() or not shutil.which("node"):
-        pytest.skip("node or AWS's JavaScript SDK is not installed")
     node, bucket = cluster.nodes[0], f"javascript-{tls}".lower()
     program = ["node", CLIENTS / "javascript.mjs", endpoint(node, tls), bucket]
 
@@ -69,10 +69,9 @@ def test_javascripts_sdk_puts_streams_signs_urls_and_posts_forms(cluster, tls):
 
 
 @pytest.mark.parametrize("tls", [False, True], ids=["http", "https"])
+@pytest.mark.needs("go_sdk")
 def test_gos_sdk_puts_streams_copies_and_lists(cluster, tls):
     program = INSTALLED / "go-client"
-    if not program.exists():
-        pytest.skip("Go or its AWS SDK is not installed")
     node, bucket = cluster.nodes[1], f"go-{tls}".lower()
 
     found = run(
@@ -91,10 +90,9 @@ def test_gos_sdk_puts_streams_copies_and_lists(cluster, tls):
 
 
 @pytest.mark.parametrize("tls", [False, True], ids=["http", "https"])
+@pytest.mark.needs("java_sdk")
 def test_javas_sdk_puts_streams_copies_and_lists(cluster, tls, tmp_path):
     program = INSTALLED / "java/target/client.jar"
-    if not program.exists() or not shutil.which("java"):
-        pytest.skip("Java or its AWS SDK is not installed")
     node, bucket = cluster.nodes[2], f"java-{tls}".lower()
     trust = tmp_path / "trust.p12"
     made = ["keytool", "-importcert", "-noprompt", "-alias", "node", "-storepass", "changeit"]

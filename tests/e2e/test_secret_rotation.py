@@ -1,7 +1,6 @@
 """The runbook in docs/operations/secret-rotation.md, and the diagnosis of a wrong cluster secret."""
 
 import json
-import os
 import secrets
 import shlex
 import urllib.error
@@ -14,10 +13,11 @@ from cluster import BINARY, until
 from content import KIB, MIB, data, digest
 from kv import Kv
 from load import Load
+from prerequisites import former_binary
 from test_start import Bare
 
 PREVIOUS = "QUORATE_CLUSTER__PREVIOUS_SECRET"
-FORMER_BIN = os.environ.get("QUORATE_FORMER_BIN")
+FORMER_BIN = former_binary("7b597d4")
 ENCRYPTION = {
     "plain": {},
     "default-key": {"ServerSideEncryption": "AES256"},
@@ -162,7 +162,7 @@ def test_swapping_the_secrets_reverses_a_rotation_after_its_rewrap(new_cluster):
     stored.check()
 
 
-@pytest.mark.skipif(not FORMER_BIN, reason="make upgrade-test builds the former binary")
+@pytest.mark.upgrade("7b597d4")
 def test_a_node_with_two_secrets_works_with_nodes_of_an_older_release(new_cluster):
     cluster = new_cluster(3, binary=FORMER_BIN)
     first, second, _ = cluster.nodes

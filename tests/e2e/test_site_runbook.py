@@ -39,7 +39,7 @@ def timed(node, *command):
     return result
 
 
-@pytest.mark.lengthy
+@pytest.mark.alone
 def test_site_is_killed_failed_over_and_brought_back_under_load(new_cluster):
     east, west = new_cluster(3), new_cluster(3)
     sites = SitePair(east, west, ROUND_TRIP)

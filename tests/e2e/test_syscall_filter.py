@@ -10,7 +10,10 @@ import pytest
 from cluster import BINARY
 from content import KIB, data
 
-pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="uses the system call numbers of x86-64")
+pytestmark = [
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="uses the system call numbers of x86-64"),
+    pytest.mark.may_skip("uses the system call numbers of x86-64"),
+]
 
 MINCORE, CACHESTAT = 27, 451
 ALLOW, KILL, EPERM = 0x7FFF0000, 0x80000000, 0x00050001  # Return values of a filter, seccomp(2).

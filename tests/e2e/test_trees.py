@@ -9,6 +9,8 @@ from content import data
 from programs import read_tree, run
 from test_clients import of_the_aws_cli
 
+pytestmark = pytest.mark.lengthy
+
 # More than two pages of a listing. What takes the time is the CLI, with some hundreds a second.
 FILES = 2001
 TRANSFERS = ("upload: ", "download: ", "delete: ")

@@ -1,7 +1,6 @@
 """What the oldest commit that can be upgraded stored opens whole, and its nodes are replaced one by one."""
 
 import json
-import os
 import tarfile
 
 import pytest
@@ -9,9 +8,10 @@ import pytest
 import former
 from cluster import BINARY, Cluster, until
 from load import Load
+from prerequisites import former_binary
 from test_members import Race, members, must_be_rare
 
-FORMER_BIN = os.environ.get("QUORATE_FORMER_BIN")
+FORMER_BIN = former_binary("7b597d4")
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def upgrade(node):
     until(all_are_up, 30, node.tail)
 
 
-@pytest.mark.skipif(not FORMER_BIN, reason="make upgrade-test builds the former program")
+@pytest.mark.upgrade("7b597d4")
 def test_nodes_are_upgraded_one_by_one_under_load_and_then_members_change(new_cluster):
     cluster = new_cluster(3, binary=FORMER_BIN)
     names = former.fill(cluster)

@@ -1,7 +1,6 @@
 """The data directories of commit e5f7cb7 open completely, and its nodes can be upgraded one at a time."""
 
 import json
-import os
 import shutil
 import tarfile
 
@@ -11,12 +10,13 @@ from botocore.exceptions import ClientError
 import data_e5f7cb7 as stored
 from cluster import BINARY, Cluster, until
 from load import Load
+from prerequisites import former_binary
 from test_disks import configure, listed
 from test_members import Race, members, must_be_rare
 from test_upgrade import upgrade
 
-OLD_BINARY = os.environ.get("QUORATE_E5F7CB7_BIN")
-needs_old_binary = pytest.mark.skipif(not OLD_BINARY, reason="make upgrade-test builds the binary of e5f7cb7")
+OLD_BINARY = former_binary("e5f7cb7")
+needs_old_binary = pytest.mark.upgrade("e5f7cb7")
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cluster import PATIENCE_SECONDS, until
-from vault import BINARY, POLICY, Vault
+from vault import POLICY, Vault
 
-pytestmark = pytest.mark.skipif(BINARY is None, reason="Vault is not installed")
+pytestmark = pytest.mark.needs("vault")
 BUCKET = "secrets"
 
 

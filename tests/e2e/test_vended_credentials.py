@@ -10,6 +10,8 @@ import pytest
 from cluster import Cluster, clean_environment
 from iam_accounts import Account, allow
 
+pytestmark = pytest.mark.lengthy
+
 TABLES_PYTHON = pathlib.Path(os.environ.get("E2E_TABLES", "/nowhere")) / "bin/python"
 ICEBERG_WRITER = """
 import json, sys, pyarrow
@@ -26,9 +28,8 @@ except OSError as error:
 """
 
 
+@pytest.mark.needs("tables")
 def test_pyiceberg_writes_one_table_with_credentials_for_its_prefix(cluster: Cluster, tmp_path: pathlib.Path) -> None:
-    if not TABLES_PYTHON.exists():
-        pytest.skip("pyiceberg is not installed")
     account = Account(cluster.nodes[0])
     bucket = account.bucket()
     arn = f"arn:aws:s3:::{bucket}"

@@ -22,7 +22,7 @@ from refusals import send, sign
 
 CREATED, REMOVED, ACCESSED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"
 PATIENCE = 30
-needs_mc = pytest.mark.skipif(not MC.exists(), reason="MinIO's client is not installed")
+needs_mc = pytest.mark.needs("mc")
 
 
 @pytest.fixture(scope="module")
